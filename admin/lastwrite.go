@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -21,6 +22,8 @@ const (
 	maxClockSkew = 5 * time.Minute
 	// searchPrecisionMs is how much searchHighestTimestamps may understate a timestamp.
 	searchPrecisionMs = 1000
+	// neverWritten stands for the highest timestamp of a partition whose high watermark is 0.
+	neverWritten = math.MinInt64
 )
 
 // LastWrite says when a topic was last written to. The zero value is unknown.
@@ -38,37 +41,29 @@ type LastWrite struct {
 // timestampsByPartition holds Unix milliseconds.
 type timestampsByPartition map[kclient.TopicPartition]int64
 
-// partitionWrites holds what a leader reports about the partitions that it leads.
-type partitionWrites struct {
-	// highest has -1 for a partition without a timestamp. It omits the unavailable ones.
-	highest   timestampsByPartition
-	unwritten map[kclient.TopicPartition]bool
-}
-
 // FillLastWrites sets LastWrite. It takes topics from TopicSummaries.
 func (c *Cluster) FillLastWrites(ctx context.Context, topics []*Topic) {
-	all := partitionWrites{timestampsByPartition{}, map[kclient.TopicPartition]bool{}}
+	highest := timestampsByPartition{}
 	var mu sync.Mutex
 	forEachLeader(topics, func(leader int32, led []ledPartitions, _ map[string]*Topic) {
-		found := c.findPartitionWrites(ctx, leader, led)
+		found := c.findHighestTimestamps(ctx, leader, led)
 		mu.Lock()
 		defer mu.Unlock()
-		maps.Copy(all.highest, found.highest)
-		maps.Copy(all.unwritten, found.unwritten)
+		maps.Copy(highest, found)
 	})
 	now := time.Now()
 	for _, t := range topics {
-		t.LastWrite = all.summarize(t, now)
+		t.LastWrite = newLastWrite(t, highest, now)
 	}
 }
 
-func (w partitionWrites) summarize(t *Topic, now time.Time) *LastWrite {
+func newLastWrite(t *Topic, highest timestampsByPartition, now time.Time) *LastWrite {
 	last := &LastWrite{IsKnown: len(t.partitions) > 0, isUnavailable: len(t.partitions) == 0}
 	for i := range t.partitions {
 		p := kclient.TopicPartition{Topic: t.Name, Partition: t.partitions[i].Partition}
-		millis, isAvailable := w.highest[p]
+		millis, isAvailable := highest[p]
 		switch written := time.UnixMilli(millis).UTC(); {
-		case w.unwritten[p]:
+		case millis == neverWritten:
 		case !isAvailable:
 			last.IsKnown, last.isUnavailable = false, true
 		case millis <= 0, millis > now.Add(maxClockSkew).UnixMilli(): // A producer that sets no time can send 0.
@@ -80,39 +75,40 @@ func (w partitionWrites) summarize(t *Topic, now time.Time) *LastWrite {
 	return last
 }
 
-func (c *Cluster) findPartitionWrites(ctx context.Context, leader int32, led []ledPartitions) partitionWrites {
-	w := partitionWrites{timestampsByPartition{}, map[kclient.TopicPartition]bool{}}
-	queries := timestampsByPartition{}
+// findHighestTimestamps returns -1 for a partition without a timestamp. It omits the unavailable ones.
+func (c *Cluster) findHighestTimestamps(ctx context.Context, leader int32, led []ledPartitions) timestampsByPartition {
+	highest, queries := timestampsByPartition{}, timestampsByPartition{}
 	c.listLeaderOffsets(ctx, leader, led, latestTimestamp, func(key partitionKey, end int64) {
 		if p := (kclient.TopicPartition{Topic: key.topic, Partition: key.partition}); end == 0 {
-			w.unwritten[p] = true
+			highest[p] = neverWritten
 		} else {
 			queries[p] = highestTimestamp
 		}
 	})
 	for p, millis := range c.lookUpTimestamps(ctx, leader, queries) {
 		if millis >= 0 { // While records are being appended, the highest may be above the high watermark.
-			w.highest[p] = millis
+			highest[p] = millis
 			delete(queries, p)
 		}
 	}
-	maps.Copy(w.highest, searchHighestTimestamps(slices.Collect(maps.Keys(queries)), time.Now(),
+	maps.Copy(highest, searchHighestTimestamps(slices.Collect(maps.Keys(queries)), time.Now(),
 		func(queries timestampsByPartition) timestampsByPartition {
 			return c.lookUpTimestamps(ctx, leader, queries)
 		}))
-	return w
+	return highest
 }
 
 // searchHighestTimestamps bisects the timestamps of all partitions at once, for a broker before Kafka
-// 3.0. lookUp is like lookUpTimestamps. The result omits the partitions for which that fails.
+// 3.0 and for a busy partition. lookUp is like lookUpTimestamps. The result omits the partitions for
+// which that fails. A busy partition takes one round, and an empty one two.
 func searchHighestTimestamps(
 	partitions []kclient.TopicPartition, now time.Time,
 	lookUp func(timestampsByPartition) timestampsByPartition,
 ) timestampsByPartition {
-	// A record has the timestamp in highest. None has the one in limits or a higher one, unless that is in the future.
+	// A record has the timestamp in highest. None has the one in limits or a higher one, except in the future.
 	highest, limits, queries := timestampsByPartition{}, timestampsByPartition{}, timestampsByPartition{}
 	for _, p := range partitions {
-		highest[p], limits[p], queries[p] = -1, now.Add(2*maxClockSkew).UnixMilli(), 0
+		highest[p], limits[p], queries[p] = -1, now.UnixMilli(), now.UnixMilli()-searchPrecisionMs
 	}
 	for len(queries) > 0 {
 		results := lookUp(queries)
@@ -124,6 +120,9 @@ func searchHighestTimestamps(
 				limits[p] = queried
 			}
 			queries[p] = highest[p] + (limits[p]-highest[p])/2
+			if highest[p] < 0 {
+				queries[p] = 0 // Any record.
+			}
 			if !ok {
 				delete(highest, p)
 			}

@@ -30,7 +30,7 @@ func TestTimestampSearchFindsHighestOfUnorderedRecords(t *testing.T) {
 		partitions = append(partitions, kclient.TopicPartition{Partition: int32(i)})
 	}
 	rounds := 0
-	highest := searchHighestTimestamps(partitions, now, func(queries timestampsByPartition) timestampsByPartition {
+	lookUp := func(queries timestampsByPartition) timestampsByPartition {
 		rounds++
 		found := timestampsByPartition{}
 		for p, queried := range queries {
@@ -42,12 +42,20 @@ func TestTimestampSearchFindsHighestOfUnorderedRecords(t *testing.T) {
 		}
 		delete(found, partitions[unavailable])
 		return found
-	})
-	require.LessOrEqual(t, rounds, 32)
+	}
+	highest := searchHighestTimestamps(partitions, now, lookUp)
+	require.LessOrEqual(t, rounds, 33)
 	require.NotContains(t, highest, partitions[unavailable])
 	require.EqualValues(t, -1, highest[partitions[empty]])
 	for _, p := range partitions[future:] {
 		require.Contains(t, logs[p.Partition], highest[p])
-		require.Less(t, slices.Max(logs[p.Partition])-highest[p], int64(searchPrecisionMs))
+		require.LessOrEqual(t, slices.Max(logs[p.Partition])-highest[p], int64(searchPrecisionMs))
 	}
+
+	// Each round is a round trip of a plain topic list.
+	const busy = future
+	logs[busy], rounds = []int64{7, now.UnixMilli() - 60_000, now.UnixMilli() - 5}, 0
+	highest = searchHighestTimestamps(partitions[:busy+1], now, lookUp)
+	require.Equal(t, now.UnixMilli()-5, highest[partitions[busy]])
+	require.Equal(t, 2, rounds)
 }

@@ -14,12 +14,8 @@ import (
 	"minikafka/internal/spec/topics"
 )
 
-const (
-	// deletionChunk is the number of names in one request, so that each completes within its timeout.
-	deletionChunk = 100
-	// maxListedNames limits the names in one message.
-	maxListedNames = 5
-)
+// deletionChunk is the number of names in one request, so that each completes within its timeout.
+const deletionChunk = 100
 
 // CompileNamePattern compiles a regular expression that must match a whole name.
 func CompileNamePattern(text string) (*regexp.Regexp, error) {
@@ -47,7 +43,7 @@ func (p *DeletionPlan) add(name, message string) {
 
 func (p *DeletionPlan) skip(names []string, reason string) {
 	if len(names) > 0 {
-		p.Skipped = append(p.Skipped, "skipped "+ListNames(names, maxListedNames)+": "+reason)
+		p.Skipped = append(p.Skipped, "skipped "+ListNames(names, maxListed)+": "+reason)
 	}
 }
 
@@ -140,14 +136,14 @@ func (c *Cluster) planGroupDeletion(ctx context.Context, patterns []*regexp.Rege
 	losses := map[string]string{} // It omits the groups with members.
 	err = withGroupReadPermit(ctx, func() error {
 		c.describeGroups(ctx, all, func(g *GroupDetail) {
-			switch used := g.usedTopics(); {
+			switch used := g.offsetTopics(); {
 			case g.MemberCount > 0:
 			case g.describeErr != nil:
 				losses[g.Name] = "its offsets, which cannot be read"
 			case len(used) == 0:
 				losses[g.Name] = "no offsets"
 			default:
-				losses[g.Name] = "its offsets in " + ListNames(used, maxListedNames)
+				losses[g.Name] = "its offsets in " + ListNames(used, maxListed)
 			}
 		})
 		return ctx.Err()

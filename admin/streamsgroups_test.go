@@ -28,3 +28,15 @@ func TestDescribeNotReadyNamesCause(t *testing.T) {
 		require.Contains(t, topology.describeNotReady(), test.want)
 	}
 }
+
+func TestStreamsGroupUsesItsChangelogs(t *testing.T) {
+	g := kmsg.StreamsGroupDescribeResponseGroup{Topology: &kmsg.StreamsGroupDescribeResponseGroupTopology{
+		Subtopologies: []subtopology{{
+			SourceTopics: []string{"orders", "refunds"}, StateChangelogTopics: []kmsg.TopicInfo{{Topic: "changelog"}},
+		}},
+	}}
+	v := GroupDetail{Offsets: []GroupOffset{{Topic: "orders"}, {Topic: "orders", Partition: 1}}}
+	v.setStreamsMembers(&g, streamsTopology{})
+	require.Equal(t, []string{"changelog", "orders", "refunds"}, v.usedTopics())
+	require.Equal(t, []string{"orders"}, v.offsetTopics())
+}

@@ -13,7 +13,8 @@ import (
 	"minikafka/internal/lib/humanize"
 )
 
-// TopicGroup is a group of any type that subscribes to a topic, or has offsets in it.
+// TopicGroup is a group of any type that subscribes to a topic, or has offsets or the state of a
+// streams application in it.
 type TopicGroup struct {
 	Name string `json:"name"`
 	// MemberCount is that of the whole group, or -1 if it is unknown.
@@ -76,12 +77,14 @@ func (c *Cluster) GroupsOfTopics(ctx context.Context, topics []*Topic, maxGroups
 }
 
 // checkListsAllGroups returns an error if the principal lacks Describe on the cluster, without which
-// ListGroups silently omits groups. A cluster without DescribeCluster cannot say.
+// ListGroups silently omits groups.
 func (c *Cluster) checkListsAllGroups(ctx context.Context) error {
 	resp, err := kclient.DescribeCluster(ctx, c.raw)
 	switch {
-	case kclient.IsUnsupported(err):
-		return nil
+	case kclient.IsUnsupported(err): // DescribeACLs needs the same ACL, but its denial shows in the audit log.
+		if _, err := c.ACLs(ctx); !kclient.IsUnsupported(err) && !hasErrorCode(err, kerr.SecurityDisabled) {
+			return err
+		}
 	case err != nil:
 		return err
 	case resp.ClusterAuthorizedOperations&(1<<kadm.OpDescribe) == 0:
@@ -90,11 +93,24 @@ func (c *Cluster) checkListsAllGroups(ctx context.Context) error {
 	return nil
 }
 
-// usedTopics returns the sorted topics of the group's subscriptions, assignments and offsets.
-func (v *GroupDetail) usedTopics() []string {
-	names := slices.Clone(v.subscribedTopics)
+// offsetTopics returns the sorted topics of the group's assignments and offsets.
+func (v *GroupDetail) offsetTopics() (names []string) {
 	for i := range v.Offsets {
 		names = append(names, v.Offsets[i].Topic)
+	}
+	return slices.Compact(names)
+}
+
+// usedTopics is like offsetTopics, with the subscriptions and the changelogs. A streams group reads a
+// changelog only to restore its state, and commits no offsets in it.
+func (v *GroupDetail) usedTopics() []string {
+	names := slices.Concat(v.subscribedTopics, v.offsetTopics())
+	if v.topology != nil {
+		for i := range v.topology.subtopologies {
+			for _, t := range v.topology.subtopologies[i].StateChangelogTopics {
+				names = append(names, t.Topic)
+			}
+		}
 	}
 	slices.Sort(names)
 	return slices.Compact(names)

@@ -37,13 +37,14 @@ func eventHubsVersions() map[kmsg.Key]int16 {
 	}
 }
 
-func startGateway(t *testing.T, maxVersions map[kmsg.Key]int16) *gateway {
+func startGateway(t *testing.T, maxVersions map[kmsg.Key]int16, configs ...string) *gateway {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	address := listener.Addr().String()
 	g := &gateway{testCLI: newTestCLI(t, address), maxVersions: maxVersions}
-	g.backend = startBroker(t, "advertised.listeners=PLAINTEXT://"+address).BoundAddress("PLAINTEXT").String()
+	configs = append(configs, "advertised.listeners=PLAINTEXT://"+address)
+	g.backend = startBroker(t, configs...).BoundAddress("PLAINTEXT").String()
 	t.Cleanup(func() { _ = listener.Close() })
 	go func() {
 		for {

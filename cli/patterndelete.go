@@ -19,7 +19,7 @@ func addRegexFlag(cmd *cobra.Command) *bool {
 }
 
 // deleteMatching deletes what the patterns select, once the user has accepted the matches. If ifExists is
-// set, a plan without names is not an error.
+// set, neither a plan without names nor a name that is already gone is an error.
 func (s *session) deleteMatching(deleter admin.PatternDeleter, texts []string, ifExists bool) error {
 	patterns := make([]*regexp.Regexp, len(texts))
 	for i, text := range texts {
@@ -40,7 +40,7 @@ func (s *session) deleteMatching(deleter admin.PatternDeleter, texts []string, i
 		s.printNotice("note: %s", reason)
 	}
 	switch {
-	case len(plan.Names) == 0 && !ifExists:
+	case len(plan.Names) == 0 && !ifExists && !s.Gaps().OmitEntries(): // Otherwise, the outage is the error.
 		return exitErrorf(exitNotFound, "no %s that can be deleted matches %s; a pattern must match a whole name, "+
 			"as test-.* does", deleter.Kind, humanize.Names(texts, " or "))
 	case s.DryRun:
@@ -56,7 +56,10 @@ func (s *session) deleteMatching(deleter admin.PatternDeleter, texts []string, i
 
 	deleted, errs := []string{}, []error{}
 	err = deleter.Delete(s.ctx, s.Cluster, plan.Names, func(name string, err error) {
-		if errs = append(errs, err); err != nil {
+		if err != nil {
+			if !ifExists || !admin.IsNotFound(err) {
+				errs = append(errs, err)
+			}
 			return
 		}
 		deleted = append(deleted, name)

@@ -121,7 +121,16 @@ func (c *topicListCmd) loadUsage(ctx context.Context, s *session, topics []*admi
 		defer cancel()
 		maxGroups = maxPlainUsage
 	}
-	awaitGroups := admin.InBackground(func() admin.TopicGroups { return s.GroupsOfTopics(ctx, topics, maxGroups) })
+	awaitGroups := admin.InBackground(func() admin.TopicGroups {
+		// ListGroups would outlast ctx while a broker is frozen.
+		groups, err := kclient.Call(ctx, kclient.NoTimeout, func(ctx context.Context) (admin.TopicGroups, error) {
+			return s.GroupsOfTopics(ctx, topics, maxGroups), nil
+		})
+		if err != nil {
+			s.RecordGaps(admin.Gap{Action: "read", Subject: "the groups", Cause: "a broker did not respond in time"})
+		}
+		return groups
+	})
 	if c.idle == 0 { // Otherwise, the selection has read them.
 		s.FillLastWrites(ctx, topics)
 	}

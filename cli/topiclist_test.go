@@ -1,8 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -10,6 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"minikafka/internal/kclient"
 )
 
 func (t testCLI) listTopics(args ...string) map[string]listedTopic {
@@ -98,16 +104,41 @@ func TestTopicListShowsGroupsWithAndWithoutMembers(t *testing.T) {
 
 func TestTopicListDoesNotShowHiddenGroupsAsNone(t *testing.T) {
 	t.Parallel()
-	s := startBrokerAndCLI(t, "allow.everyone.if.no.acl.found=true",
-		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
-	s.run("", "topic", "create", "orders")
-	s.run("", "produce", "orders", "tea")
-	require.Equal(t, "none", s.listTopics()["orders"].formatGroups())
-	require.NotContains(t, s.runLine("acl deny ANONYMOUS describe --cluster"), "status")
-	orders := s.listTopics()["orders"]
-	require.Equal(t, "?", orders.formatGroups())
-	require.True(t, orders.LastWrite.IsKnown)
-	require.NotContains(t, s.run("", "topic", "list"), "status")
+	old := eventHubsVersions()
+	old[kmsg.DescribeACLs] = 1
+	for name, versions := range map[string]map[kmsg.Key]int16{"current": nil, "without DescribeCluster": old} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			g := startGateway(t, versions, "allow.everyone.if.no.acl.found=true",
+				"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
+			g.run("", "topic", "create", "orders")
+			g.run("", "produce", "orders", "tea")
+			require.Equal(t, "none", g.listTopics()["orders"].formatGroups())
+
+			client, err := kgo.NewClient(kgo.SeedBrokers(g.backend))
+			require.NoError(t, err)
+			defer client.Close()
+			errs, err := kclient.CreateACLs(t.Context(), client.SeedBrokers()[0], kmsg.CreateACLsRequestCreation{
+				ResourceType: kmsg.ACLResourceTypeCluster, ResourceName: clusterResource,
+				ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, Principal: "User:ANONYMOUS", Host: "*",
+				Operation: kmsg.ACLOperationDescribe, PermissionType: kmsg.ACLPermissionTypeDeny,
+			})
+			require.NoError(t, cmp.Or(err, errors.Join(errs...)))
+			g.awaitOutput("topic list", `(?m)^orders .* ok +\d\S+Z +\?$`)
+			require.NotContains(t, g.run("", "topic", "list"), "status")
+		})
+	}
+}
+
+func TestPatternDeletionCoversOnlyTopicsThatWereShown(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.prepare("topic create test-1 test-2")
+	answer := &lateAnswer{meanwhile: func() { s.prepare("topic delete test-1", "topic create test-3") }}
+	out := s.runWithAnswers(answer, "topic", "delete", "--regex", "test-.*", "--if-exists")
+	require.Contains(t, out, "Deleted topic test-2.\n")
+	require.NotContains(t, out, "status")
+	require.Equal(t, []string{"test-3"}, slices.Collect(maps.Keys(s.listTopics())))
 }
 
 func TestPatternDeletionShowsMatchesAndSparesInternalTopics(t *testing.T) {

@@ -96,6 +96,9 @@ const (
 	workersLag = `"name":"workers"[^}]*?"lag":(-?\d+)`
 	latestLag  = `"lag":\[(?:[^\]]*,)?(\w+)\]`
 	lastRecord = `(p1-99)`
+
+	ordersCount = `"name":"orders"[^}]*"approxRecordCount":(-?\d+)`
+	ordersBytes = `"name":"orders"[^}]*"bytes":(-?\d+)`
 )
 
 func probes() []probe {
@@ -175,12 +178,12 @@ func probes() []probe {
 		},
 		{command: "quota list", path: "quotas", text: `(alice)`, json: `(alice)`},
 		{
-			command: "topic list", path: "topics", text: `orders +2 +3 +(\S+)`,
-			json: `"name":"orders"[^}]*"approxRecordCount":(-?\d+)`, needs: partition, never: `(?m)^orders .* ok$`,
+			command: "topic list", text: `orders +2 +3 +(\S+)`, json: ordersCount, needs: partition,
+			markedWithout: coordinators | shareCoordinator, never: `(?m)^orders .* (ok .*|none)$`,
 		},
 		{
-			command: "topic list orders", path: "topics?sort=bytes", text: `orders +2 +3 +\S+ +(\S+)`,
-			json: `"name":"orders"[^}]*"bytes":(-?\d+)`, needs: partition,
+			command: "topic list orders", text: `orders +2 +3 +\S+ +(\S+)`, json: ordersBytes, needs: partition,
+			markedWithout: coordinators | shareCoordinator,
 		},
 		{
 			command: "topic show orders", path: "topics/orders", text: `(?m)^1 .* (\S+) +(?:\?|\S+ \w*B)$`,
@@ -209,6 +212,9 @@ func probes() []probe {
 		{path: "history?group=billing", json: latestLag, needs: allBrokers},
 		{path: "history?topic=orders", json: latestLag, needs: allBrokers},
 		{path: "schemas/orders-value/example", json: `"example":"(\d+)"`},
+		{path: "topic-groups", json: `"name":"(billing)"`, needs: coordinators | shareCoordinator},
+		{path: "topics", json: ordersCount, needs: partition},
+		{path: "topics?sort=bytes", json: ordersBytes, needs: partition},
 		{path: "topic-configs", json: `(retention.ms)`},
 		{path: "topics/orders/configs", json: `(retention.ms)`},
 		{path: "topics/orders/consumers", json: billingLag, needs: groupData, markedWithout: shareCoordinator},
