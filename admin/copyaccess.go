@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -21,6 +22,8 @@ type Access struct {
 	Default       DefaultAccess
 	// IsHidden is true if the cluster has an authorizer, and the principal may not list the ACLs.
 	IsHidden bool
+	// Err is set with IsHidden if the ACLs could not be listed for another reason than a denial.
+	Err error
 }
 
 // ReadAccess returns the cluster's rules. It works with Apache Kafka.
@@ -100,6 +103,9 @@ func findExposures(source, destination Access, c TopicCopy) (found []string) {
 	case losesAuthorizer, destination.mayBeOpen(c.Copy) && !source.isOpen(c.Source):
 		return []string{"may be open to everyone, because no ACL protects it as in the source"}
 	case source.IsHidden && (destination.IsHidden || len(allows) > 0), destination.IsHidden && len(denies) > 0:
+		if err := cmp.Or(source.Err, destination.Err); err != nil {
+			return []string{"may lack a Deny ACL of the source, and they cannot be compared: " + ErrorMessage(err)}
+		}
 		return []string{"may lack a Deny ACL of the source, and comparing them needs the Describe ACL on the cluster"}
 	}
 	kept := destination.readRules("deny", c.Copy)

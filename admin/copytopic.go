@@ -65,7 +65,11 @@ func (c *Cluster) PlanCopyTarget(
 	if !exists {
 		t.chooseConfigs(original, current)
 		maps.DeleteFunc(t.configs, func(key string, value *string) bool {
-			return current(key) == "" && c.lacksTopicConfig(ctx, name, key, value)
+			if current(key) != "" { // Some clusters list no defaults, so only a validation shows the opposite.
+				return false
+			}
+			responses, _ := c.ValidateCreateTopics(ctx, 1, -1, map[string]*string{key: value}, name)
+			return isDispensable(key, responses[name]) // After an error, the creation fails too.
 		})
 	}
 	config := func(key string) string {
@@ -113,14 +117,15 @@ func (t *CopyTarget) chooseConfigs(original, defaults func(key string) string) {
 	}
 }
 
-// lacksTopicConfig reports whether the cluster would reject a new topic because it does not know a config. Some
-// clusters do not list their defaults, so the absence of a default does not show that.
-func (c *Cluster) lacksTopicConfig(ctx context.Context, topic, key string, value *string) bool {
-	responses, _ := c.ValidateCreateTopics(ctx, 1, -1, map[string]*string{key: value}, topic) // Creation fails too.
-	r := responses[topic]
-	// A config whose value is rejected stays, because without it the destination could delete the copies.
-	isAboutName := func(word string) bool { return strings.Contains(strings.ToLower(r.ErrMessage), word) }
-	return errors.Is(r.Err, kerr.InvalidConfig) && (isAboutName("unknown") || isAboutName("not supported"))
+// isDispensable reports whether a copy's topic can go without a config, given the validation of a topic with it.
+//
+// That is so if the cluster does not know the config, and a lower limit would reject records, which the copy reports.
+// Without the source's retention.ms or cleanup.policy, the topic could delete them unnoticed.
+func isDispensable(key string, validation kadm.CreateTopicResponse) bool {
+	message := strings.ToLower(validation.ErrMessage)
+	isUnknown := strings.Contains(message, "unknown") || strings.Contains(message, "not supported")
+	onlyRejects := key == "max.message.bytes" || key == "message.timestamp.after.max.ms"
+	return onlyRejects && isUnknown && errors.Is(validation.Err, kerr.InvalidConfig)
 }
 
 // CreateCopyTarget creates the topic, which must not exist, with the partitions and the cleanup policy of the source.

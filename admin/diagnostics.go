@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -240,8 +241,9 @@ func (c *Cluster) diagnoseOpenTransactions(
 	ctx context.Context, blocked kadm.TopicsSet, stats statsByPartition,
 ) (findings []Finding) {
 	open, err := c.openTransactions(ctx, blocked)
-	c.recordFailure("describe the producers of", "the blocked partitions", err)
-	c.Omit("the transactions that block partitions", err)
+	if !c.Omit("the transactions that block partitions", err) {
+		c.recordFailure("describe the producers of", "the blocked partitions", err)
+	}
 	var blockers []openTransaction // The oldest of each partition.
 	for _, t := range open {
 		last := len(blockers) - 1
@@ -258,22 +260,36 @@ func (c *Cluster) diagnoseOpenTransactions(
 		return nil
 	}
 	blockers, gaps, err := c.askCoordinators(ctx, blockers)
-	c.recordFailure("list", "the transactions", err)
+	declined := err // The reason why a transaction may be unlisted although its coordinator tracks it.
+	if err == nil && slices.ContainsFunc(blockers, func(t openTransaction) bool { return t.tracked == nil }) {
+		declined = c.probeTransactionalIDs(ctx, nil)
+	} else if !IsDeclined(err) {
+		c.recordFailure("list", "the transactions", err)
+	}
 	for _, g := range gaps {
 		g.OmitsEntries = false // Each blocked partition has a finding regardless.
 		c.RecordGaps(g)
 	}
 	for _, t := range blockers {
 		f := t.finding(stats[t.Topic][t.Partition], err == nil && len(gaps) == 0)
-		if IsDeclined(err) {
-			f.IsNote = true
-			f.Cause = fmt.Sprintf("Producer %d has an open transaction. Its transactional.id is unknown: %s.",
-				t.ProducerID, DeclineReason(err))
-			f.Remedy = "The producer must commit or abort, or the broker aborts it after transaction.timeout.ms."
+		if t.tracked == nil && len(gaps) == 0 && IsDeclined(declined) {
+			t.explainUnknownID(&f, declined)
 		}
 		findings = append(findings, f)
 	}
 	return findings
+}
+
+// explainUnknownID completes f for a transaction whose ID the cluster declines to tell. Only its age can then
+// suggest that it hangs.
+func (t *openTransaction) explainUnknownID(f *Finding, declined error) {
+	f.Cause = fmt.Sprintf("Producer %d has an open transaction. Its transactional.id is unknown: %s.",
+		t.ProducerID, DeclineReason(declined))
+	f.IsNote = time.Since(time.UnixMilli(t.LastTimestamp)) < DefaultHangingAge
+	f.Remedy = "The producer must commit or abort, or the broker aborts it after transaction.timeout.ms."
+	if !f.IsNote {
+		f.Remedy = "Its last write is old, so it may be hanging. Ask an administrator of the cluster to check."
+	}
 }
 
 // finding describes a transaction that blocks its partition. allListed is false if its coordinator may not have been

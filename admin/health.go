@@ -409,7 +409,8 @@ func (c *Cluster) standardSnapshot(ctx context.Context, seed *kgo.Broker) *healt
 	// These two come last: without a quorum they block the connection until the timeout.
 	c.addStandardQuorum(ctx, s, seed, m)
 	running, _ := kclient.ListReassignments(ctx, seed) // Without them, moving partitions count as under-replicated.
-	if err != nil && !c.omitFromSnapshot(s, "min.insync.replicas", err) {
+	s.IsMinISRLeftOut = c.omitFromSnapshot(s, "min.insync.replicas", err)
+	if err != nil && !s.IsMinISRLeftOut {
 		s.Gaps = append(s.Gaps, "failed to read min.insync.replicas: "+ErrorMessage(err))
 	}
 	for i := range m.Topics {
@@ -442,7 +443,7 @@ func (c *Cluster) addStandardQuorum(
 	if seesNothing || !c.omitFromSnapshot(s, "the controller quorum", err) {
 		return
 	}
-	s.Quorum = health.Quorum{Leader: -1, IsLeftOut: true}
+	s.Quorum = health.Quorum{Leader: -1, IsLeftOut: true, Voters: s.Quorum.Voters}
 	if m.ControllerID < 0 {
 		s.Gaps = append(s.Gaps, "the brokers know no active controller, so partition states may be out of date")
 	}

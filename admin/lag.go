@@ -231,9 +231,10 @@ func (v *GroupDetail) setOffsets(committed kadm.OffsetResponses) {
 
 const describeGroupAction = "describe group"
 
-// isOutage reports whether err is a failure other than a denial or the absence of a resource.
+// isOutage reports whether err is a failure other than a denial or the absence of a resource. That includes
+// an unsupported request, whose data is unknown too.
 func isOutage(err error) bool {
-	return err != nil && !IsDeclined(err) && !IsNotFound(err) && !hasErrorCode(err, kerr.UnknownTopicID)
+	return err != nil && !IsAuthorizationError(err) && !IsNotFound(err) && !hasErrorCode(err, kerr.UnknownTopicID)
 }
 
 // fillLag sets the log offsets and lag of the groups' Offsets, and each group's total lag. It records
@@ -248,7 +249,11 @@ func isOutage(err error) bool {
 func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 	set := kadm.TopicsSet{}
 	for _, g := range groups {
-		c.recordFailure(describeGroupAction, g.Name, g.describeErr)
+		if kclient.IsUnsupported(g.describeErr) {
+			c.Omit("the lag of some groups", g.describeErr)
+		} else {
+			c.recordFailure(describeGroupAction, g.Name, g.describeErr)
+		}
 		for _, o := range g.Offsets {
 			set.Add(o.Topic, o.Partition)
 		}

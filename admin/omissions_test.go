@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"minikafka/internal/kclient"
@@ -46,6 +48,47 @@ func TestHealthLeavesOutOnlyDeclinedQuorum(t *testing.T) {
 		require.Equal(t, want == health.Healthy, len(c.Gaps().Omissions()) > 0, code)
 		remove()
 	}
+}
+
+func TestUnsupportedOffsetsAreUnknown(t *testing.T) {
+	t.Parallel()
+	fetched := kadm.OffsetResponses{"orders": {0: {Err: kerr.UnsupportedVersion}}}
+	require.ErrorIs(t, visitConsumerOffsets("billing", fetched, nil), kerr.UnsupportedVersion)
+}
+
+func TestCopyKeepsConfigsWhoseAbsenceDeletesRecords(t *testing.T) {
+	t.Parallel()
+	rejection := func(message string) kadm.CreateTopicResponse {
+		return kadm.CreateTopicResponse{Err: kerr.InvalidConfig, ErrMessage: message}
+	}
+	require.True(t, isDispensable("message.timestamp.after.max.ms", rejection("Unknown topic config name: x")))
+	require.False(t, isDispensable("max.message.bytes", rejection("The value must be at most 8 MB")))
+	require.False(t, isDispensable("retention.ms", rejection("Infinite retention is not supported")))
+	require.False(t, isDispensable("cleanup.policy", rejection("Compaction is not supported in this tier")))
+}
+
+func TestTransactionWithUnknownIDIsFaultOnlyIfOld(t *testing.T) {
+	t.Parallel()
+	for age, isNote := range map[time.Duration]bool{time.Second: true, time.Hour: false} {
+		var f Finding
+		open := openTransaction{LastTimestamp: time.Now().Add(-age).UnixMilli()}
+		open.explainUnknownID(&f, kerr.TransactionalIDAuthorizationFailed)
+		require.Equal(t, isNote, f.IsNote, age)
+	}
+}
+
+func TestRestartIsUnsafeWithoutItsEvidence(t *testing.T) {
+	t.Parallel()
+	withVoter := func(id int32) health.Quorum {
+		return health.Quorum{Leader: -1, IsLeftOut: true, Voters: []health.Replica{{ID: id}}}
+	}
+	isSafe := func(s health.Snapshot) bool {
+		s.Brokers, s.Nodes = []health.Broker{{ID: 1}}, []health.Node{{ID: 1}}
+		return health.CheckRestart(&s, 1, health.RestartOptions{AllowUnavoidable: true}).Safe
+	}
+	require.True(t, isSafe(health.Snapshot{Quorum: withVoter(2)}))
+	require.False(t, isSafe(health.Snapshot{Quorum: withVoter(1)}))
+	require.False(t, isSafe(health.Snapshot{Quorum: withVoter(2), IsMinISRLeftOut: true}))
 }
 
 func TestPlainTextRemovesOnlyHTML(t *testing.T) {

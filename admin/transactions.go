@@ -46,6 +46,12 @@ func (c *Cluster) Transactions(ctx context.Context, states ...string) ([]Transac
 	return c.describeTransactions(ctx, listed.TransactionalIDs()...)
 }
 
+// OmitHiddenTransactions records an omission if the principal may describe only certain transactional IDs.
+// Transactions omits the others without an error.
+func (c *Cluster) OmitHiddenTransactions(ctx context.Context) {
+	c.Omit("any hidden transactions", c.probeTransactionalIDs(ctx, nil))
+}
+
 // describeTransactions omits the IDs that do not exist.
 func (c *Cluster) describeTransactions(ctx context.Context, ids ...string) ([]Transaction, error) {
 	described, err := kclient.DescribeTransactions(ctx, c.raw, ids...)

@@ -9,7 +9,6 @@ import (
 	"crypto/sha512"
 	"errors"
 	"hash"
-	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -47,7 +46,6 @@ func (c *Cluster) Users(ctx context.Context) ([]User, error) {
 		}
 		users = append(users, user)
 	}
-	slices.SortFunc(users, func(a, b User) int { return strings.Compare(a.Name, b.Name) })
 	return users, nil
 }
 

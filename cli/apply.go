@@ -45,15 +45,10 @@ func exportCommand() *cobra.Command {
 				return usageError("invalid --kinds %s: must be topics, acls, quotas, users, brokers, groups or schemas", name)
 			}
 		}
-		if kinds == nil && prefix != "" {
-			kinds = []apply.Kind{apply.Topics, apply.ACLs, apply.Groups, apply.Schemas}
-		} else if kinds == nil {
-			kinds = apply.Kinds()
-		}
 		ctx, cancel := context.WithTimeout(s.ctx, exportTimeout)
 		defer cancel()
 		text, gaps, err := apply.Export(ctx, s.client, s.optionalRegistry(), kinds, prefix)
-		if err != nil && len(kinds) > 1 {
+		if err != nil && len(kinds) != 1 {
 			return fmt.Errorf("%w\nUse --kinds to export only some kinds of resources", err)
 		} else if err != nil {
 			return err

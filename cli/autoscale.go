@@ -129,7 +129,7 @@ func (c *autoscaleCmd) printDemand(s *session) error {
 	}
 	forBytes := fmt.Sprint(d.ForBytes)
 	if d.LacksDiskSizes {
-		forBytes = "?"
+		forBytes, d.ForBytes = "?", -1
 		s.Omit("the disk usage", &kclient.UnsupportedError{API: "the disk sizes of DescribeLogDirs"})
 	}
 	return s.printResult(d, func() {

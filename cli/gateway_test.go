@@ -115,6 +115,7 @@ func (g *gateway) limitVersions(frame []byte, version int16) []byte {
 	for i, api := range resp.ApiKeys {
 		resp.ApiKeys[i].MaxVersion = min(api.MaxVersion, g.maxVersions[kmsg.Key(api.ApiKey)])
 	}
+	resp.UnknownTags = kmsg.Tags{} // They would reveal Mini Kafka.
 	frame = resp.AppendTo(frame[:headerBytes])
 	binary.BigEndian.PutUint32(frame, uint32(len(frame)-4))
 	return frame

@@ -100,30 +100,27 @@ func hasWaitingRecords(summary explain.Summary, topic string) bool {
 	})
 }
 
-// printForecastsWithoutActivity prints what "trace" can say from offsets alone, for the groups with most lag.
-func (s *session) printForecastsWithoutActivity(selector explain.Selector) {
-	if s.output != "table" || selector.Client != "" {
-		return
+// laggingGroups returns the selected group, or else the groups with lag, starting with the highest.
+func (s *session) laggingGroups(selector explain.Selector) (names []string, err error) {
+	ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
+	defer cancel()
+	var groups []admin.Group
+	switch {
+	case selector.Group != "":
+		_, err = s.VisibleGroup(ctx, selector.Group)
+		return []string{selector.Group}, err
+	case selector.Topic != "":
+		groups, err = s.TopicConsumers(ctx, selector.Topic)
+	default:
+		groups, err = s.Groups(ctx)
 	}
-	names := []string{selector.Group}
-	if selector.Group == "" {
-		ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
-		defer cancel()
-		var groups []admin.Group // The command fails in any case, so another error adds nothing.
-		if selector.Topic == "" {
-			groups, _ = s.Groups(ctx)
-		} else {
-			groups, _ = s.TopicConsumers(ctx, selector.Topic)
-		}
-		slices.SortStableFunc(groups, func(a, b admin.Group) int { return cmp.Compare(b.Lag, a.Lag) })
-		names = nil
-		for _, g := range groups {
-			if g.Lag > 0 {
-				names = append(names, g.Name)
-			}
+	slices.SortStableFunc(groups, func(a, b admin.Group) int { return cmp.Compare(b.Lag, a.Lag) })
+	for _, g := range groups {
+		if g.Lag > 0 {
+			names = append(names, g.Name)
 		}
 	}
-	s.printForecasts(s.forecastGroups(selector.Topic, names, func(*admin.GroupDetail) {}))
+	return names, err
 }
 
 // forecastGroups returns the forecasts of the first groups, for one topic or, if it is empty, for all.

@@ -197,9 +197,12 @@ func waitingCommand(cmd *cobra.Command, check func(*session, []string) (verdict,
 			if err != nil || v.ok {
 				return err
 			}
-		} else if v.failure != lastFailure {
-			s.printHint("waiting: %s", v.failure)
-			lastFailure = v.failure
+		} else {
+			s.ClearGaps() // Only the printed result has a note.
+			if v.failure != lastFailure {
+				s.printHint("waiting: %s", v.failure)
+				lastFailure = v.failure
+			}
 		}
 		return exitErrorf(exitFailure, "%s", v.failure)
 	})

@@ -26,7 +26,7 @@ func (s *session) checkRedundancy(brokers []admin.Broker, report *health.Report)
 	if report.Controller < 0 && len(report.Problems) > 0 {
 		return nil // The health check explains that.
 	}
-	voters := slices.Clone(report.Voters) // It is empty if the report leaves out the quorum.
+	voters := slices.Clone(report.Voters) // It is empty if the cluster does not name them.
 	topics, minISR, err := s.describeRedundancy()
 	if s.Omit("the effect of node failures", err) {
 		return nil

@@ -70,10 +70,10 @@ minikafka trace --events --client checkout --since 5m`,
 			needed = explain.Selector{}
 		}
 		analysis, err := s.readActivity(needed)
-		if errors.Is(err, kclient.ErrNoActivity) && !*follow && !*events {
-			s.printForecastsWithoutActivity(selector)
-		}
-		if err != nil {
+		needsActivity := *follow || *events || selector.Client != ""
+		if !needsActivity && (errors.Is(err, kclient.ErrNoActivity) || admin.IsDeclined(err)) {
+			return s.printTraceWithoutActivity(selector, err, connectors)
+		} else if err != nil {
 			return err
 		}
 		if *since > 0 {
@@ -130,6 +130,34 @@ func (s *session) printTrace(
 		}
 		s.printf("%s\n", humanize.Lines(strings.Join(lines, "\n")))
 		s.printForecasts(result.Forecasts)
+	})
+}
+
+// printTraceWithoutActivity prints what offsets alone can tell. cause is the error of reading the activity. The
+// command fails with it only on Mini Kafka with the activity turned off, where a config is the remedy.
+func (s *session) printTraceWithoutActivity(selector explain.Selector, cause error, connectors *connectCheck) error {
+	if !admin.IsDeclined(cause) {
+		cause = cmp.Or(s.RequireMiniKafka(s.ctx, "a history of the clients"), cause)
+	}
+	groups, err := s.laggingGroups(selector)
+	forecasts := s.forecastGroups(selector.Topic, groups, func(*admin.GroupDetail) {})
+	if !s.Omit("what the clients do", cause) {
+		if s.output == "table" {
+			s.printForecasts(forecasts)
+		}
+		return cause
+	} else if err != nil {
+		return err
+	}
+	summary := explain.Summary{Topics: []*explain.Topic{}, Findings: []explain.Finding{}}
+	connectors.addTo(&summary)
+	return s.printResult(traceResult{Summary: summary, Forecasts: forecasts}, func() {
+		s.printForecasts(forecasts)
+		if len(forecasts) == 0 {
+			s.printf("No records are known to wait. For the lag of each group, run minikafka group list.\n")
+		} else if len(groups) > maxForecasts {
+			s.printf("\nFor the lag of each group, run minikafka group list.\n")
+		}
 	})
 }
 

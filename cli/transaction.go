@@ -34,6 +34,7 @@ func transactionListCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		s.OmitHiddenTransactions(s.ctx)
 		all = slices.DeleteFunc(all, func(t admin.Transaction) bool {
 			return !strings.Contains(t.ID, strings.Join(args, ""))
 		})

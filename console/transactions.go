@@ -23,6 +23,7 @@ func handleListTransactions(ctx context.Context, c *clusterClient, r *http.Reque
 	if err != nil {
 		return nil, err
 	}
+	c.OmitHiddenTransactions(ctx)
 	id := func(t admin.Transaction) string { return t.ID }
 	return filterAndPaginate(r, all, id,
 		ascendingBy("id", id),

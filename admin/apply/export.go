@@ -38,6 +38,8 @@ const exportHeader = exportMarker + " this file is complete only if it ends with
 // internal topics, throttles, or listener and security configs. Nor has it the values that would give a larger
 // cluster the redundancy of a single broker. It also returns the file's gaps, which comments at its top repeat.
 // A nil registry means the cluster's built-in one.
+//
+// Without kinds, it exports those that the cluster supports and permits. A named kind is never left out.
 func Export(
 	ctx context.Context, client *kgo.Client, registry *schema.Client, kinds []Kind, prefix string,
 ) ([]byte, admin.Gaps, error) {
@@ -62,11 +64,17 @@ func Export(
 	return text, s.exportGaps(kinds), err
 }
 
-// readAllowedKinds reads the kinds that the cluster does not decline, and returns them. It fails if that leaves
-// no kind besides the schemas.
+// readAllowedKinds reads kinds, or else the default kinds that the cluster does not decline, and returns them. It
+// fails if that leaves no kind besides the schemas.
 func readAllowedKinds(
 	ctx context.Context, client *kgo.Client, kinds []Kind, prefix string,
 ) (_ *snapshot, allowed []Kind, _ error) {
+	isDefault := len(kinds) == 0
+	if isDefault && prefix != "" {
+		kinds = []Kind{Topics, ACLs, Groups, Schemas}
+	} else if isDefault {
+		kinds = Kinds()
+	}
 	selected := func(r resource) bool { return strings.HasPrefix(r.name, prefix) }
 	var omissions admin.Gaps
 	s, err := readCluster(ctx, client, func(r *snapshotReader) (declined error) {
@@ -75,7 +83,7 @@ func readAllowedKinds(
 			switch err := r.readKind(ctx, kind, selected); {
 			case err == nil:
 				allowed = append(allowed, kind)
-			case admin.IsDeclined(err):
+			case isDefault && admin.IsDeclined(err):
 				declined = cmp.Or(declined, err)
 				omissions = append(omissions, admin.Omission("the section "+string(kind), err))
 			default:
@@ -131,7 +139,10 @@ func (s *snapshot) encode(kinds []Kind, prefix string) ([]byte, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode}
 	addEntry(root, "version", plainNode("1"))
 	for _, kind := range Kinds() {
-		if section := s.exportSection(kind, prefix); slices.Contains(kinds, kind) && len(section.Content) > 0 {
+		if !slices.Contains(kinds, kind) { // The snapshot may have a part of a kind that was declined.
+			continue
+		}
+		if section := s.exportSection(kind, prefix); len(section.Content) > 0 {
 			addEntry(root, string(kind), section)
 		}
 	}

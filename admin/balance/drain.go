@@ -249,14 +249,14 @@ func (b *Balancer) changeCordons(ctx context.Context, ids []int32, value *string
 				cordonConfig,
 			)
 		}
-	}
-	for _, id := range ids {
 		// An older broker would store the config without an effect, and apply it after an upgrade.
 		const feature = "cordoning, which Apache Kafka has since 4.3"
 		err := kclient.RequireAPI(ctx, kclient.Broker(b.client, id), kmsg.DescribeLogDirs, 5, feature)
 		if err != nil && value != nil {
 			return err
 		}
+	}
+	for _, id := range ids {
 		if err := b.setCordon(ctx, id, value); err != nil {
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"minikafka/config"
+	"minikafka/internal/kclient"
 	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
 )
@@ -88,23 +89,24 @@ func describeScram(l *commandLine, a *adminClient, user configEntity) error {
 	if !user.all {
 		names = append(names, user.name)
 	}
-	users, err := kadm.NewClient(a.Client).DescribeUserSCRAMs(a.ctx, names...)
+	users, err := kclient.DescribeUsers(a.ctx, a.Client, names...)
 	if err != nil {
 		return err
 	}
-	for _, u := range users.Sorted() {
-		if errors.Is(u.Err, kerr.ResourceNotFound) {
+	for _, u := range users {
+		if u.ErrorCode == kerr.ResourceNotFound.Code {
 			continue // The user has no SCRAM credentials.
 		}
-		if u.Err != nil {
+		if u.ErrorCode != 0 {
 			l.printf(
 				"Error retrieving SCRAM credential configs for user-principal '%s': ResourceNotFoundException: %s\n",
-				u.User, u.ErrMessage)
+				u.User, *cmp.Or(u.ErrorMessage, new("")))
 			continue
 		}
 		var credentials []string
-		for _, c := range u.CredInfos {
-			credentials = append(credentials, c.String())
+		for _, c := range u.CredentialInfos {
+			info := kadm.CredInfo{Mechanism: kadm.ScramMechanism(c.Mechanism), Iterations: c.Iterations}
+			credentials = append(credentials, info.String())
 		}
 		l.printf("SCRAM credential configs for user-principal '%s' are %s\n", u.User, strings.Join(credentials, ", "))
 	}

@@ -37,7 +37,9 @@ func ReadSelectedActivity(ctx context.Context, client *kgo.Client, group, topic 
 	req := kmsg.NewPtrDescribeClusterRequest()
 	req.IncludeFencedBrokers = true
 	cluster, err := Send(ctx, client, req)
-	if err == nil {
+	if IsUnsupported(err) {
+		return nil, ErrNoActivity
+	} else if err == nil {
 		err = ResponseError(cluster.ErrorCode, cluster.ErrorMessage)
 	}
 	if err != nil {

@@ -92,14 +92,22 @@ func LogDirsError(resp *kmsg.DescribeLogDirsResponse) error {
 	return ResponseError(resp.ErrorCode, nil)
 }
 
-// DescribeUsers returns the SCRAM credentials of all users.
-func DescribeUsers(ctx context.Context, to kmsg.Requestor) ([]kmsg.DescribeUserSCRAMCredentialsResponseResult, error) {
+// DescribeUsers returns the SCRAM credentials of the named users, or of all users, sorted by name.
+func DescribeUsers(
+	ctx context.Context, to kmsg.Requestor, names ...string,
+) ([]kmsg.DescribeUserSCRAMCredentialsResponseResult, error) {
 	// A null list, which kadm sends, selects all users too. But Apache Kafka in KRaft mode never responds to a
 	// request with a null list that it denies.
-	all := []kmsg.DescribeUserSCRAMCredentialsRequestUser{}
-	resp, err := Send(ctx, to, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: all})
+	users := []kmsg.DescribeUserSCRAMCredentialsRequestUser{}
+	for _, name := range names {
+		users = append(users, kmsg.DescribeUserSCRAMCredentialsRequestUser{Name: name})
+	}
+	resp, err := Send(ctx, to, &kmsg.DescribeUserSCRAMCredentialsRequest{Users: users})
 	if err != nil {
 		return nil, err
 	}
+	slices.SortFunc(resp.Results, func(a, b kmsg.DescribeUserSCRAMCredentialsResponseResult) int {
+		return strings.Compare(a.User, b.User)
+	})
 	return resp.Results, ResponseError(resp.ErrorCode, resp.ErrorMessage)
 }

@@ -83,7 +83,7 @@ func requestAccess(ctx context.Context, cluster *admin.Cluster) (await func() ad
 		defer cancel()
 		access, err := cluster.ReadAccess(ctx)
 		if err != nil {
-			return admin.Access{HasAuthorizer: true, IsHidden: true}
+			return admin.Access{HasAuthorizer: true, IsHidden: true, Err: err}
 		}
 		return access
 	})

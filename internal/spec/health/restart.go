@@ -54,11 +54,7 @@ func CheckRestart(s *Snapshot, node int32, opts RestartOptions) *RestartCheck {
 			c.Reasons = append(c.Reasons, RestartReason{Message: p.Message, TLS: hasRejectedTLSFiles})
 		}
 	}
-	if s.IsRestricted {
-		c.Reasons = append(c.Reasons, RestartReason{
-			Message: "the principal needs Describe on the cluster and DescribeConfigs on the topics for this check",
-		})
-	}
+	c.checkOmissions(s)
 	c.checkUntrustedPeers(s)
 	if s.Quorum.HasLeader() {
 		c.checkQuorum(s)
@@ -98,6 +94,22 @@ func blocksRestart(s *Snapshot, p *Problem, node int32) bool {
 	isDownButUnfenced := p.Code == BrokerDown && p.Node != nil && !s.isFenced(*p.Node)
 	leaving := isDownButUnfenced || p.Code == DiskStalled
 	return p.Code == NoQuorum || p.Severity == Unknown || leaving
+}
+
+// checkOmissions adds a reason if s leaves out data that the check needs.
+func (c *RestartCheck) checkOmissions(s *Snapshot) {
+	var message string
+	switch {
+	case s.IsRestricted:
+		message = "the principal needs Describe on the cluster and DescribeConfigs on the topics for this check"
+	case s.IsMinISRLeftOut:
+		message = "the cluster does not report min.insync.replicas, which this check needs"
+	case s.Quorum.IsLeftOut && s.Quorum.isVoter(c.Node):
+		message = "the node is a voter, and the cluster does not report whether the other voters are running"
+	default:
+		return
+	}
+	c.Reasons = append(c.Reasons, RestartReason{Message: message})
 }
 
 // checkUntrustedPeers adds the connections from and to the node that could not be opened again.

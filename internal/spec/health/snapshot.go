@@ -43,6 +43,8 @@ type Snapshot struct {
 	Gaps []string `json:"gaps,omitempty"`
 	// IsRestricted is true if ACLs have hidden some data from the client that has collected the Snapshot.
 	IsRestricted bool `json:"-"`
+	// IsMinISRLeftOut is true if the cluster has declined to tell that client the topics' min.insync.replicas.
+	IsMinISRLeftOut bool `json:"-"`
 }
 
 // Broker is a broker's registration in the cluster metadata.
