@@ -23,17 +23,6 @@ import (
 // The reference page is generated in cmd/minikafka, which assembles the complete command tree.
 //go:generate go test -count=1 -vet=off -run AreCurrent ../cmd/minikafka -update
 
-// helpGroups lists the sections of the root help in order, with the names of their commands.
-//
-//nolint:gochecknoglobals // Read-only table.
-var helpGroups = [][2]string{
-	{"Everyday commands:", "dev stop env topic produce consume copy redrive group trace inject schema health"},
-	{"Inspect and operate a cluster:", "cluster console broker config doctor log-level transaction lock perf"},
-	{"Connections and access:", "profile user acl quota"},
-	{"Copy and restore:", "export diff apply backup mirror"},
-	{"Deploy brokers:", "server container generate secrets storage migrate dump-log"},
-}
-
 // verbAliases maps the name of a subcommand to the other usual spellings of its action.
 //
 //nolint:gochecknoglobals // Read-only table.
@@ -56,15 +45,8 @@ func AddCommands(root *cobra.Command) {
 		transactionCommand(), logLevelCommand(), profileCommand(), exportCommand(), diffCommand(), applyCommand(),
 		lockCommand(), mirrorCommand(), doctorCommand(), backupCommand(), perfCommand(), traceCommand(),
 		injectCommand(), consoleCommand(), copyCommand(), redriveCommand(), stopCommand(), envCommand())
-	for _, group := range helpGroups {
-		root.AddGroup(&cobra.Group{ID: group[0], Title: group[0]})
-		for _, c := range root.Commands() {
-			if slices.Contains(strings.Fields(group[1]), c.Name()) {
-				c.GroupID = group[0]
-			}
-		}
-	}
 	applyConventions(root)
+	addHelp(root)
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		// The flag may be valid for a subcommand whose name was misspelled.
 		return cmp.Or(rejectUnknownSubcommand(cmd, cmd.Flags().Args()),

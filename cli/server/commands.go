@@ -14,9 +14,10 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// devModeHelp describes the root command and the dev command.
-const devModeHelp = `runs a development broker on localhost:9092 and stores data in ./minikafka-data.
-In a flag, port 0 selects a free port.`
+const rootHelp = `A Kafka-compatible broker for development and tests, with tools for any Kafka.
+
+Without a command, runs a development broker on localhost:9092 and stores data
+in ./minikafka-data. It takes the same flags as minikafka dev.`
 
 // RootCommand returns the minikafka command with this package's subcommands. Without a subcommand
 // it runs the development mode. The version is logged at startup.
@@ -24,14 +25,15 @@ func RootCommand(version string) *cobra.Command {
 	cmd := withDevMode(&cobra.Command{
 		Use:           "minikafka",
 		Short:         "A Kafka-compatible message broker",
-		Long:          "A Kafka-compatible message broker.\n\nWithout a command, " + devModeHelp,
+		Long:          rootHelp,
 		SilenceUsage:  true,
 		SilenceErrors: true,
 	}, version)
 	dev := withDevMode(&cobra.Command{
 		Use:   "dev",
 		Short: "Run a development broker or cluster (the default command)",
-		Long: "Like minikafka without a command, " + devModeHelp + `
+		Long: `Run a development broker on localhost:9092, and store its data in ./minikafka-data.
+This is also what minikafka does without a command. In a flag, port 0 selects a free port.
 
 With --detach, the broker runs in the background, and takes other ports if the default ones are busy.
 Commands in this directory and below then use it without flags. See also minikafka env and minikafka stop.`,

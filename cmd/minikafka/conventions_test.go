@@ -40,8 +40,28 @@ func actions() []*cobra.Command {
 	return slices.DeleteFunc(allCommands(), func(c *cobra.Command) bool { return c.HasSubCommands() && !c.HasFlags() })
 }
 
-func TestRootHelpStartsWithExamplesAndEverydayCommands(t *testing.T) {
-	help, err := runCommandLine(t, "--help")
+func TestRootHelpFitsOnOneScreen(t *testing.T) {
+	for _, line := range []string{"--help", "-h", "help"} {
+		help, err := runCommandLine(t, line)
+		require.NoError(t, err)
+		require.Regexp(t, `(?s)\nExamples:\n.*\nEveryday commands:\n  dev .*  produce .*help --all`, help)
+		require.NotContains(t, help, "  acl ")
+		require.LessOrEqual(t, strings.Count(help, "\n"), 40)
+		require.NotRegexp(t, `.{81}`, help)
+	}
+}
+
+func TestHelpShowsBoolFlagsWithoutValues(t *testing.T) {
+	for _, line := range []string{"help --all", "dev --help", "help consume", "topic delete -h"} {
+		help, err := runCommandLine(t, line)
+		require.NoError(t, err)
+		require.Regexp(t, `\n  -h, --help  +help for`, help)
+		require.NotContains(t, help, "true|false")
+	}
+}
+
+func TestFullHelpHasEveryCommandInAGroup(t *testing.T) {
+	help, err := runCommandLine(t, "help --all")
 	require.NoError(t, err)
 	require.Regexp(t, `(?s)\nExamples:\n.*\nEveryday commands:\n.*  produce .*  topic .*  acl .*\nFlags:`, help)
 	for _, c := range rootCommand().Commands() {

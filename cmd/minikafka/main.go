@@ -117,6 +117,7 @@ func commandForProgram(name string, args []string) (_ *cobra.Command, unparsed [
 	_, arguments, _ := strings.Cut(cmd.Use, " ")
 	cmd.Use = strings.TrimSpace(name + " " + arguments)
 	cmd.SilenceUsage, cmd.SilenceErrors = true, true
+	cli.OmitBoolValuesFromHelp(cmd)
 	return cmd, args
 }
 
@@ -137,12 +138,12 @@ func rootCommand() *cobra.Command {
 	// Setting one of cobra's templates would link text/template, whose use of reflection makes the linker keep
 	// every exported method. That adds 6 MB to the binary.
 	cmd.Version = versionString()
-	cmd.Example = `minikafka
+	cmd.Example = `minikafka dev --detach
 minikafka topic create orders
 echo hello | minikafka produce orders
 minikafka consume orders --follow
-minikafka group list
-minikafka health`
+minikafka trace
+minikafka stop`
 	cli.AddCommands(cmd)
 	if parent, _, err := cmd.Find([]string{"config"}); err == nil {
 		parent.AddCommand(server.ConfigCheckCommand())

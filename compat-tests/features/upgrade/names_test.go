@@ -75,6 +75,9 @@ var (
 func (r *nameReader) readCommand(binary string, path []string) {
 	command := strings.Join(path, " ")
 	out, err := exec.Command(binary, slices.Concat(path, []string{"--help"})...).CombinedOutput()
+	if len(path) == 0 && strings.Contains(string(out), "help --all") {
+		out, err = exec.Command(binary, "help", "--all").CombinedOutput()
+	}
 	require.NotEmpty(r, out, "minikafka %s --help: %v", command, err)
 	_, help, hasUsage := strings.Cut(string(out), "\nUsage:\n")
 	if !hasUsage { // The command imitates a tool of Apache Kafka, which lists only its flags and then fails.
