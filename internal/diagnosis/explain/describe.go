@@ -32,9 +32,8 @@ func (q *query) describeReader(r *Reader) {
 	case g != nil && g.Unknown != "":
 		r.State = Unknown
 		r.addFact("%s", g.Unknown)
-	case r.Topic == "" && (g.IsRebalancing || len(g.Disconnected) > 0):
+	case r.Topic == "" && q.describeAwaitedMembers(r):
 		r.State = NoReader
-		q.describeAwaitedMembers(r)
 	case r.Topic == "":
 		r.State = NoTopic
 		r.describeEmptySubscription()
@@ -315,7 +314,7 @@ func (q *query) describeUnknown(r *Reader, p *position, b *backlog) {
 	case q.mayFetchAhead(p):
 		r.Since = p.current.firstDelivery
 		r.addFact("%s; it has committed nothing for %s", b.waits+b.where, q.minAge(r.Since))
-		r.advise(perhaps("the handler is stuck while its library fetches ahead", "it never commits"))
+		r.advise("That is normal if the application never commits. If it should commit, its handler may be stuck.")
 	case len(p.tied) > 0:
 		r.addFact("%s", describeTie(latestStream(p.tied)))
 	default:

@@ -50,7 +50,7 @@ var stateCases = []stateCase{
 	{"hung before the first commit", received + "59 c waiting t-0 5;" + late, "g not moving",
 		"5 records wait from offset 0, the oldest for at least 58 s; it has not committed|never commits"},
 	{"library that fetches ahead, without commits", following + late, "g unknown",
-		"7 records wait; it has committed nothing for at least 58 s|fetched 7 records|never commits|stuck"},
+		"up to 7 records wait; it has committed nothing for at least 58 s|fetched 7 records|is normal if|stuck"},
 	{"library that fetches ahead, with an idle partition", following + "0 p produced t-1 0..1; 1 c assigned t-0 t-1;" +
 		"2 c fetched t-1 0..1; 59 c waiting t-1 1;" + late, "g unknown", "!not moving"},
 	{"library whose buffer is full", following + "100 - exists", "g not moving", "7 records wait"},
@@ -737,6 +737,24 @@ func TestReaderIsProblemOnlyIfRecordsAreAtRisk(t *testing.T) {
 }
 
 // The broker volunteers a stop only once it is unusual for the kind of client.
+// A console consumer, or a reader of a table, usually has a new group at each start.
+func TestClosedGroupThatNeedsNoCommitsIsNoProblem(t *testing.T) {
+	const closes = "59 c left; 59 c closes; 2000 p produced t-0 7..8;"
+	for script, want := range map[string]bool{
+		by("java", following+closes):                         false,
+		following + "0 - compacts t-0;" + closes:             false,
+		following + closes:                                   true, // Its library fetches ahead.
+		by("java", received+closes):                          true,
+		by("java", following+"58 c committed t-0 7;"+closes): true,
+	} {
+		summary := Analyze(parseScript(t, script)).Summarize(Selector{})
+		r := summary.Topics[0].Readers[0]
+		assert.Equal(t, NoReader, r.State, script)
+		assert.Equal(t, want, r.IsProblem, script)
+		assert.Equal(t, want, len(r.Hints) > 0, summary.String())
+	}
+}
+
 func TestReaderIsStoppedOnlyAfterUsualWait(t *testing.T) {
 	const rare = received + "3 c committed t-0 2;"
 	sink := strings.ReplaceAll(rare, " c ", " connector-consumer-files-0 ")

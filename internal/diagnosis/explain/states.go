@@ -49,6 +49,7 @@ func (q *query) decidePartitions(r *Reader) {
 	mayNeglect := slices.ContainsFunc(r.positions, q.worksOnBacklog)
 	for _, p := range r.positions {
 		p.state = q.decide(p)
+		p.waiting.isBound = p.waiting.isBound || p.state == Unknown // The reader may have handled them.
 		if mayNeglect && (p.state == NotMoving || p.state == Behind) && !q.isRepeating(p.repeats) {
 			p.state = Reading
 		}
@@ -232,6 +233,8 @@ func (q *query) isAbandoned(r *Reader, p *position) bool {
 		writtenAt = later(writtenAt, e.Last)
 	}
 	isOfTool := func(e *activity.Event) bool { return activity.IsAdministrator(e.Client.ID) }
+	s := p.current
+	hasPolled := s != nil && s.hasPolledAgain() && s.last.Sub(s.firstDelivery) >= commitHabitOf(r.client).interval
 	switch {
 	case len(p.Waiting) == 0 || q.Now.Sub(later(changedAt, writtenAt)) > maxAge:
 		return false
@@ -240,6 +243,8 @@ func (q *query) isAbandoned(r *Reader, p *position) bool {
 	case q.hasFailed(r, p):
 		return true
 	case len(g.events) == 0 && slices.ContainsFunc(p.commits, isOfTool): // No application has used it.
+		return false
+	case q.readsTable(p) || (p.neverCommits() && hasPolled): // It needs no commits, so no successor owes these records.
 		return false
 	}
 	// It has closed. That matters only if its backlog grows for longer than a restart takes.
