@@ -92,7 +92,7 @@ func otherSuite() suite {
 
 func sourceSuites() []suite {
 	return []suite{
-		{name: "test", budget: 26 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
+		{name: "test", budget: 24 * time.Minute, command: `make test ARGS=-json`, load: cpuBound},
 		{
 			name: "race", budget: 25 * time.Minute, needs: "cc", load: cpuBound,
 			command: `make race ARGS=-json LEVEL=$(at_level quick endurance)`,
@@ -149,7 +149,7 @@ func deploySuites() []suite {
 			packages: "./deploy/environment", parallel: 4, needs: "kcat root systemd",
 		},
 		{name: "learn", budget: 3 * time.Minute, packages: "./deploy/learn"},
-		{name: "console", budget: 5 * time.Minute, command: `node console/ui/browser.mjs`, needs: "browser kafka"},
+		{name: "console", budget: 6 * time.Minute, command: `node console/ui/browser.mjs`, needs: "browser kafka"},
 	}
 }
 
@@ -159,7 +159,7 @@ func faultSuites() []suite {
 		{name: "cluster", budget: 75 * time.Second, packages: "./faults/cluster"},
 		{name: "storagefaults", budget: 15 * time.Second, packages: "./faults/storagefaults", needs: "root"},
 		{name: "badinput", budget: 3 * time.Minute, packages: "./faults/badinput", needs: "root"},
-		{name: "killtest", budget: 5 * time.Minute, packages: "./faults/killtest", needs: "root"},
+		{name: "killtest", budget: 4 * time.Minute, packages: "./faults/killtest", needs: "root"},
 		{name: "txncheck", budget: time.Minute, packages: "./faults/txncheck"},
 		{name: "soak", budget: 6 * time.Minute, packages: "./faults/soak"},
 	}
@@ -216,7 +216,7 @@ func clientSuites() []suite {
 	return []suite{
 		{name: "langs", budget: 10 * time.Minute, packages: "./clients/langs", parallel: 3, needs: "kafka langs root"},
 		{
-			name: "clients-cluster", budget: 8 * time.Minute, needs: "langs",
+			name: "clients-cluster", budget: 6 * time.Minute, needs: "langs",
 			command: `export MINIKAFKA_TEST_NODES=3 &&` + goClients + ` &&` + langs +
 				` -skip 'TestAdmin|TestStreamsProtocol|TestBackup|TestBackfill|TestRestartedConsumer|` +
 				`SurvivePower|SurviveKills'`,
