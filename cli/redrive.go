@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"minikafka/admin"
+	"minikafka/admin/schema"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/spec/topics"
 	"minikafka/records/recordredrive"
@@ -43,10 +44,14 @@ minikafka redrive failed-orders --topic orders --offset @1h --yes`,
 	selection.register(f)
 	f.Lookup("decode").Usage = "--decode=false ignores schemas: it filters the bytes as they are"
 	f.StringVar(&r.Topic, "topic", "", "the destination of the letters whose headers name none")
+	f.IntVarP(&r.MaxLetters, "count", "n", 0, "send only the first unsent letters, up to this number")
 	f.StringArrayVar(&assignments, "set", nil,
 		"repair a field of the value, as PATH=VALUE, or as PATH:=JSON to change its type (repeatable)")
 	withOutputFlag(cmd, func(s *session, args []string) (err error) {
 		selection.names = args
+		if f.Changed("count") && r.MaxLetters < 1 {
+			return usageError("invalid --count %d: must be at least 1; to send all letters, omit it", r.MaxLetters)
+		}
 		if r.Repairs, err = recordredrive.ParseRepairs(assignments); err != nil {
 			return usageError("--set: %w", err)
 		}
@@ -61,7 +66,7 @@ minikafka redrive failed-orders --topic orders --offset @1h --yes`,
 
 func runRedrive(s *recordSelection, r *recordredrive.Redriver) (err error) {
 	s.props["acks"] = "all" // Only then is the producer idempotent.
-	r.Client = s.client
+	r.Client, r.DryRun = s.client, s.DryRun
 	if r.ClientOpts, err = s.producerOpts(""); err != nil {
 		return err
 	}
@@ -81,15 +86,17 @@ func runRedrive(s *recordSelection, r *recordredrive.Redriver) (err error) {
 		progress.update()
 	}
 	effects, err := r.Plan(s.ctx)
-	if progress.clear(); err != nil {
+	if progress.clear(); errors.Is(err, schema.ErrNoRegistry) {
 		return annotateRegistryError(err)
+	} else if err != nil {
+		return withExitCode(err, admin.ErrInvalidArgument) // Other errors get their remedies from annotateError.
 	}
 	s.reportMissingField()
 	s.warnAll(r.Warnings)
 	if r.Letters > 0 {
 		s.printNotice("%s", r.Example)
 	}
-	if r.Unsendable > 0 && !s.DryRun { // The user should know that before the question.
+	if r.Letters > 0 && r.Unsendable > 0 && !s.DryRun { // The user should know that before the question.
 		s.printNotice("warning: %s cannot be sent", humanize.Count(r.Unsendable, "other letter"))
 	}
 	if err := s.confirm(effects); err != nil {

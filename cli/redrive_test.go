@@ -55,6 +55,8 @@ func TestRedriveSendsEachLetterOnce(t *testing.T) {
 	s.write("dlt", old, springLetter("b", "2", 1), springLetter("c", "3", 2))
 	const before = "0  first \n"
 
+	require.Contains(t, s.runLine("redrive dlt --dry-run -X minikafka.read.only=true"), "Would send 3 letters")
+	require.NotContains(t, s.runLine("topic list --internal"), topics.TransactionState)
 	require.Regexp(t, `^Would send 3 letters to orders.\n.*dlt-0 at offset 0, goes to orders-1 with the key a .*\n`+
 		`topic orders gets 3 letters, and .*: billing; this requires --yes\n$`, s.runLine("redrive dlt --dry-run"))
 	require.Contains(t, s.runLine("redrive dlt"), "Nothing was changed\nstatus 1")
@@ -72,10 +74,12 @@ func TestRedriveSendsEachLetterOnce(t *testing.T) {
 	require.NotRegexp(t, `redrive|dlt`, s.runLine("group list"))
 
 	s.write("dlt", springLetter("a", "1", 3)) // It has failed again.
+	require.Regexp(t, `^Would send 1 letter to orders.\nSkipped.*\nthe first.*\ntopic orders.*\n$`,
+		s.runLine("redrive dlt --dry-run -X minikafka.read.only=true"))
 	require.Contains(t, s.runLine("redrive dlt --yes"), "Sent 1 letter")
 	s.prepare("topic delete dlt", "topic create dlt")
 	s.write("dlt", springLetter("a", "1", 0), old)
-	require.Contains(t, s.runLine("redrive dlt --yes -o json"), `"sent": 2`)
+	require.Regexp(t, `(?s)"sent": 2.*warning: if the topic is a restored copy`, s.runLine("redrive dlt --yes -o json"))
 
 	s.prepare("topic alter " + topics.Redriven + " -c cleanup.policy=delete --force --allow-data-loss")
 	s.awaitOutput("redrive dlt --yes", "would forget the sent letters")
@@ -164,15 +168,80 @@ func TestRedriveGuardsNewerValuesOfCompactedTopic(t *testing.T) {
 	s.awaitOutput("redrive dlt --allow-data-loss", "Sent 1 letter")
 }
 
-func TestRedriveKeepsLettersThatBrokerRejects(t *testing.T) {
+func TestRedriveSkipsLettersThatBrokerRejects(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t, withSchemaRegistry)
-	s.prepare("topic create orders -c confluent.value.schema.validation=true", "topic create dlt", "produce dlt text")
-	const line = "redrive dlt --topic orders --yes"
-	require.Regexp(t, `(?s)^Sent 0 letters.*letter in partition 0 at offset 0 on: INVALID_RECORD.*status 1`,
-		s.runLine(line))
+	// The low limit divides the letters into many batches, of which several are in flight.
+	s.prepare("topic create orders -c confluent.value.schema.validation=true -c max.message.bytes=600",
+		"topic create plain dlt")
+	var letters []*kgo.Record
+	var want strings.Builder
+	for i := range 3000 {
+		value := "" // A tombstone needs no schema.
+		if i == 0 || i == 700 || i == 701 || i == 2000 || i == 2999 {
+			value = "text"
+		} else {
+			fmt.Fprintln(&want, i)
+		}
+		letters = append(letters, textLetter(connectErrors, fmt.Sprint(i), value, "orders", 0, i))
+	}
+	s.write("dlt", append(letters, textLetter(connectErrors, "", "other", "plain", 0, 0))...)
+	const line = "redrive dlt --yes"
+	require.Regexp(t, `(?s)^Sent 2995 letters to orders.\nSent 1 letter to plain.*INVALID_RECORD.*`+
+		`5 letters cannot be sent.*dlt-0 at offset 0: topic orders has rejected it.*status 1`, s.runLine(line))
+	require.Regexp(t, `(?s)^Sent 0 letters.*5 letters cannot be sent`, s.runLine(line))
+	// These consumers would also show aborted letters.
+	require.Equal(t, want.String(), s.run("", "consume", "orders", "-f", `%k\n`))
+	require.Equal(t, "other\n", s.runLine("consume plain -o value"))
+	require.Equal(t, 2995, strings.Count(s.committed("orders"), "\n"))
 	s.prepare("topic alter orders --unset confluent.value.schema.validation")
-	s.awaitOutput(line, "Sent 1 letter")
+	s.awaitOutput(line, "Sent 5 letters")
+}
+
+func TestRedriveCountLimitsUnsentLetters(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.prepare("topic create orders dlt", "produce dlt a b c d e")
+	const line = "redrive dlt --topic orders --yes -n "
+	require.Contains(t, s.runLine(line+"0"), "status 2")
+	for _, want := range []string{"Sent 2 letters", "Sent 2 letters", "Sent 1 letter", "No letters"} {
+		require.Contains(t, s.runLine(line+"2"), want)
+	}
+	require.Equal(t, "a\nb\nc\nd\ne\n", s.runLine("consume orders -o value"))
+}
+
+func TestRedriveOmitsLettersCommittedAfterPreview(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.prepare("topic create orders dlt")
+	open := beginTransaction(s, "open", "dlt")
+	s.prepare("topic alter dlt -p 2", "produce dlt shown -p 1")
+	// The preview is printed between the two passes.
+	stderr := &firstLetterWriter{onPreview: func() {
+		require.NoError(t, open.EndTransaction(t.Context(), kgo.TryCommit))
+		s.awaitOutput("consume dlt --committed -p 0 -o value", "open")
+	}}
+	root := s.newRootCommand()
+	root.SetOut(new(bytes.Buffer))
+	root.SetErr(stderr)
+	root.SetContext(t.Context())
+	require.NoError(t, Execute(root, splitWords("redrive dlt --topic orders --yes")))
+	require.True(t, stderr.hasSeenPreview)
+	require.Equal(t, "shown\n", s.runLine("consume orders -o value"))
+}
+
+// firstLetterWriter calls onPreview when redrive prints its first letter.
+type firstLetterWriter struct {
+	onPreview      func()
+	hasSeenPreview bool
+}
+
+func (w *firstLetterWriter) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("the first letter")) {
+		w.hasSeenPreview = true
+		w.onPreview()
+	}
+	return len(p), nil
 }
 
 func TestRedriveSetChangesOnlyItsField(t *testing.T) {
@@ -213,6 +282,32 @@ func TestRedriveSetChangesOnlyItsField(t *testing.T) {
 	require.Contains(t, s.runLine("redrive avro-dlt --yes --set x"), "status 2")
 }
 
+func TestRedriveSetKeepsBytesOfOtherAvroFields(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t, withSchemaRegistry)
+	fields, rest := `{"name":"c","type":"string"}`, ""
+	for i, field := range [][2]string{
+		{`["int","long"]`, "\x02\x0a"},
+		{`["string","bytes"]`, "\x02\x02\xff"},
+		{`"float"`, "\xcd\xcc\xcc\x3d"},
+		{`"double"`, "\x00\x00\x00\x00\x00\x00\xf8\x7f"},
+		{`"double"`, "\x00\x00\x00\x00\x00\x00\x00\x80"},
+		{`{"type":"map","values":"int"}`, "\x04\x02z\x02\x02a\x04\x00"},
+		{`{"type":"long","logicalType":"timestamp-micros"}`, "\xfe\xff\xff\xff\xff\xff\x01"},
+		{`{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`, "\x04\x01\x02"},
+	} {
+		fields, rest = fields+fmt.Sprintf(`,{"name":"f%d","type":%s}`, i, field[0]), rest+field[1]
+	}
+	schema := `{"type":"record","name":"R","fields":[` + fields + `,{"name":"text","type":"string"}]}`
+	require.NotContains(t, s.run(schema, "schema", "register", "orders-value", "-"), "\nstatus ")
+	s.prepare("topic create orders dlt")
+	const start = "\x00\x00\x00\x00\x01\x06"
+	s.write("dlt", newLetter("", start+"XXX"+rest+"\x02a"), newLetter("", start+"XXX"+rest+"\x02\xff"))
+	require.Regexp(t, `(?s)^Sent 1 letter.*offset 1: failed to set a field`,
+		s.runLine("redrive dlt --topic orders --set c=EUR --yes"), "JSON cannot hold the text of the second letter")
+	require.Equal(t, start+"EUR"+rest+"\x02a", s.run("", "consume", "orders", "--decode=false", "-f", "%s"))
+}
+
 func TestConcurrentRedrivesSendNothingTwice(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t)
@@ -247,15 +342,17 @@ func TestRedriveWithoutTransactionsWarnsAndRemembers(t *testing.T) {
 	}
 	await("redrive dlt --yes", "cannot write to topic orders")
 	s.prepare("acl allow alice write --topic orders")
-	await("redrive dlt --yes", "failed to create or write topic "+topics.Redriven)
+	await("redrive dlt --dry-run", "failed to create or write topic "+topics.Redriven)
+	require.Contains(t, asAlice("redrive dlt --yes"), "minikafka acl allow alice write --topic "+topics.Redriven)
 	s.prepare("acl allow alice create read --topic " + topics.Redriven)
 	s.awaitOutput("acl list alice", "read.*"+topics.Redriven)
 	require.Contains(t, asAlice("redrive dlt --yes"), "failed to create or write topic "+topics.Redriven)
+	require.Contains(t, asAlice("redrive dlt --dry-run"), "failed to create or write topic "+topics.Redriven)
 	require.Empty(t, s.committed("orders"))
 	s.prepare("acl allow alice write --topic " + topics.Redriven)
 	s.awaitOutput("acl list alice", "write.*"+topics.Redriven)
-	require.Regexp(t, `(?s)^Sent 1 letter.*warning: letters can be sent twice.*minikafka.redrive.dlt.*not permitted`,
-		asAlice("redrive dlt --yes"))
+	require.Regexp(t, `(?s)^Sent 1 letter.*warning: letters can be sent twice.*minikafka.redrive.dlt.*not permitted`+
+		`.*acl allow USER write --transactional-id minikafka.redrive.dlt`, asAlice("redrive dlt --yes"))
 	require.Contains(t, s.runLine("redrive dlt --yes"), "No letters to send")
 
 	s.prepare("acl allow alice describe --transactional-id *")
@@ -263,4 +360,8 @@ func TestRedriveWithoutTransactionsWarnsAndRemembers(t *testing.T) {
 	s.write("dlt", springLetter("b", "2", 1))
 	require.Regexp(t, `(?s)^Sent 1 letter.*warning: letters can be sent twice`, asAlice("redrive dlt --yes"))
 	require.Equal(t, "1 a 1 trace=7\n1 b 2 trace=7\n", s.committed("orders"))
+
+	s.write("dlt", textLetter(shareErrors, "", "", "orders", 1, 0), springLetter("c", "3", 2))
+	require.Regexp(t, `(?s)^Sent 1 letter.*offset 2: reading its original requires the Read ACL on topic orders`,
+		asAlice("redrive dlt --yes"))
 }

@@ -2,6 +2,8 @@ package console
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -44,12 +46,10 @@ func handleRedrive(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	if err != nil {
 		return nil, err
 	}
-	ends := map[int32]int64{}
 	for i, span := range q.ranges {
 		if m.Ends != nil {
 			q.ranges[i].End = min(span.End, m.Ends[span.Partition])
 		}
-		ends[span.Partition] = q.ranges[i].End
 	}
 	release, err := c.readLimiter.acquire(ctx)
 	if err != nil {
@@ -58,22 +58,36 @@ func handleRedrive(ctx context.Context, c *clusterClient, r *http.Request) (any,
 	defer release()
 	redriver := &recordredrive.Redriver{
 		Client: c.raw, Ranges: q.ranges, Topic: m.Topic, Repairs: repairs, BatchBytes: queryBytes() / 8,
+		DryRun: m.DryRun,
 		Source: &recordscan.Source{
 			Matcher: q.matcher, Cluster: recordscan.Cluster{Cluster: c.Cluster},
 			Topics: kadm.TopicDetails{q.topic.Topic: q.topic}, Limits: c.newReader(q.topic, committedOnly).Limits,
 		},
 	}
 	effects, err := redriver.Plan(ctx)
-	if err != nil || m.DryRun {
+	ends := map[int32]int64{}
+	for _, span := range redriver.Ranges {
+		ends[span.Partition] = span.End
+	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return nil, httpErrorf(http.StatusGatewayTimeout, "failed to check the letters within %v, so none was sent; "+
+			"select fewer offsets, or use minikafka redrive, which has no time limit", requestTimeout)
+	case admin.IsAuthorizationError(err): // The usual message would omit which topic needs an ACL.
+		return nil, httpErrorf(http.StatusForbidden, "%v", err)
+	case err != nil || m.DryRun:
 		return redriveResponse{redriver.Result, ends}, err
 	}
 	if err := c.confirm(r, effects); err != nil {
 		return nil, err
 	}
 	if err := redriver.Run(ctx); err != nil { // A repetition is safe, so the outcome is never called unknown.
+		if errors.Is(err, context.DeadlineExceeded) {
+			err = fmt.Errorf("a request of the console may take only %v", requestTimeout)
+		}
 		return nil, httpErrorf(http.StatusConflict,
-			"sent %s, and then stopped: %s; try again, or use minikafka redrive",
-			humanize.Count(redriver.Sent, "letter"), admin.ErrorMessage(err))
+			"sent %s, and then stopped: %v; to send the others, try again or use minikafka redrive",
+			humanize.Count(redriver.Sent, "letter"), err)
 	}
 	return redriveResponse{redriver.Result, ends}, nil
 }

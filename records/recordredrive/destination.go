@@ -129,7 +129,7 @@ func (d *Destination) findEffects(ctx context.Context) admin.Effects {
 
 	subject := "topic " + d.Topic + " is compacted"
 	if !d.isCompacted {
-		subject = "topic " + d.Topic + " may be compacted (its configs cannot be read)"
+		subject = "topic " + d.Topic + " may be compacted (its configs cannot be read, which requires DescribeConfigs)"
 	}
 	switch newer, err := d.findNewerRecord(ctx); {
 	case err != nil:

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"minikafka/admin"
 	"minikafka/internal/lib/humanize"
 	"minikafka/records/recordreader"
 	"minikafka/records/recordwriter"
@@ -35,9 +36,7 @@ type letter struct {
 	isPointer bool // Only the original is complete.
 }
 
-func (l *letter) String() string {
-	return fmt.Sprintf("%s-%d at offset %d", l.Topic, l.Partition, l.Offset)
-}
+func (l *letter) position() position { return position{l.Partition, l.Offset, l.Timestamp.UnixMilli()} }
 
 // address returns the letter of a record, with its destination.
 func (r *Redriver) address(ctx context.Context, record *kgo.Record) (l letter, err error) {
@@ -102,6 +101,13 @@ func (r *Redriver) readOriginals(ctx context.Context, letters []letter, deliver 
 		return err
 	}
 	for chunk, err := range to.source.NewReader().Read(ctx, []recordreader.Range{span}) {
+		if admin.IsAuthorizationError(err) {
+			denial := unsendablef("reading its original requires the Read ACL on topic %s", to.Topic)
+			for i := range letters {
+				_ = deliver(&letters[i], denial) // It only counts the letter.
+			}
+			return nil
+		}
 		for i := 0; err == nil && i < len(chunk.Records); i++ {
 			err = deliverThrough(chunk.Records[i])
 		}
@@ -133,7 +139,7 @@ func (r *Redriver) adoptOriginal(l *letter, next *kgo.Record, log recordreader.R
 	return nil
 }
 
-// prepare turns l into the record that is sent. It finds what a broker would reject, which would stop the run.
+// prepare turns l into the record that is sent. It finds some of what a broker would reject, for the preview.
 func (r *Redriver) prepare(ctx context.Context, l *letter) error {
 	l.Headers = slices.DeleteFunc(l.Headers, func(h kgo.RecordHeader) bool { return isErrorHeader(h.Key) })
 	if len(r.Repairs) > 0 {
@@ -163,5 +169,6 @@ func (r *Redriver) describe(ctx context.Context, l *letter) string {
 		return humanize.Line(fmt.Sprintf("%.300s", raw))
 	}
 	return fmt.Sprintf("the first letter, %s, goes to %s-%d with the key %s and the value %s",
-		l, l.to.Topic, l.partition, show(record.DecodedKey.JSON, l.Key), show(record.DecodedValue.JSON, l.Value))
+		r.locate(l.position()), l.to.Topic, l.partition,
+		show(record.DecodedKey.JSON, l.Key), show(record.DecodedValue.JSON, l.Value))
 }

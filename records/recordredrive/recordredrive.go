@@ -41,15 +41,18 @@ type Redriver struct {
 	Client *kgo.Client        // The producer copies its options, and adds ClientOpts.
 	Source *recordscan.Source // It has only the dead-letter topic, and reads committed records.
 	// Ranges has the selected offsets, and is not empty. Their ends are fixed, so a run never meets a letter that it
-	// has sent and that has failed again.
+	// has sent and that has failed again. Plan lowers the end of a range that an open transaction blocks.
 	Ranges     []recordreader.Range
 	Topic      string // The destination of the letters whose headers name none. It may be empty.
 	Repairs    []Repair
+	MaxLetters int  // It limits the letters that are sent, if it is positive.
+	DryRun     bool // Run is not going to be called.
 	ClientOpts []kgo.Opt
 	BatchBytes int                 // It limits the memory of a transaction, of which a run holds two.
 	OnProgress func(percent int64) // It is called often while letters are read, unless it is nil.
 
 	memory          memory
+	formerMemory    memory // It has the sent letters of deleted topics of the same name.
 	destinations    map[string]*Destination
 	reasons         map[unsendable]bool
 	hasTransactions bool
@@ -58,7 +61,9 @@ type Redriver struct {
 // Plan fills the Result without changing anything, and returns the effects of Run.
 func (r *Redriver) Plan(ctx context.Context) (effects admin.Effects, err error) {
 	r.destinations, r.Destinations, r.Warnings = map[string]*Destination{}, []*Destination{}, []string{}
-	r.Source.OnBlocked = func(recordreader.Range, int64) {
+	r.Source.OnBlocked = func(withheld recordreader.Range, _ int64) {
+		i := slices.IndexFunc(r.Ranges, func(s recordreader.Range) bool { return s.Partition == withheld.Partition })
+		r.Ranges[i].End = withheld.Start // If the transaction commits now, Run must not send what Plan has not seen.
 		r.warn("an open transaction withholds the letters that follow it; a later run can send them")
 	}
 	// An unfinished transaction in the memory can only make Plan count letters that Run then skips.
@@ -69,9 +74,16 @@ func (r *Redriver) Plan(ctx context.Context) (effects admin.Effects, err error) 
 		if r.Letters++; r.Letters == 1 {
 			r.Example = r.describe(ctx, l)
 		}
+		if r.formerMemory.has(l.Record) {
+			r.warn("if the topic is a restored copy of a deleted one of its name, some of these letters have been " +
+				"sent before; to leave them out, start at the time of the last redrive")
+		}
 		l.to.add(l)
 		return nil
 	}); err != nil || r.Letters == 0 {
+		return nil, err
+	}
+	if err := r.checkMemoryAccess(ctx, r.checkMemoryCreation); err != nil {
 		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.destinations)) {
@@ -103,7 +115,7 @@ func (r *Redriver) Run(ctx context.Context) error {
 	if err = r.scan(ctx, s.add); err == nil {
 		err = s.flush()
 	}
-	if err = cmp.Or(s.await(), err); err == nil && r.hasTransactions {
+	if err = cmp.Or(s.settle(), err); err == nil && r.hasTransactions {
 		s.awaitMarkers(ctx)
 	}
 	return err
@@ -121,51 +133,71 @@ func unsendablef(format string, args ...any) error {
 // scan calls send for each selected letter that no run has sent, in the form in which it is sent.
 func (r *Redriver) scan(ctx context.Context, send func(*letter) error) error {
 	r.AlreadySent, r.Unsendable, r.Problems, r.reasons = 0, 0, []string{}, map[unsendable]bool{}
-	ranges, l := slices.Clone(r.Ranges), new(letter)
+	ranges, remaining := slices.Clone(r.Ranges), r.MaxLetters
 	percent := recordscan.TrackProgress(ranges)
 	deliver := func(l *letter, err error) error {
 		if err == nil {
 			err = r.prepare(ctx, l)
 		}
 		if err == nil {
-			return send(l)
+			err = send(l)
 		}
-		return r.reportUnsendable(l, err)
+		if err != nil {
+			return r.reportUnsendable(l.position(), err)
+		} else if remaining--; remaining == 0 {
+			return recordscan.ErrStop
+		}
+		return nil
 	}
 	return r.Source.Scan(ctx, ranges, func(chunk *recordreader.Chunk) error {
 		if r.OnProgress != nil {
 			r.OnProgress(percent())
 		}
-		var pointers []letter
-		for _, record := range chunk.Records {
-			matches, err := r.Source.Match(ctx, record)
-			if matches && r.memory.has(record) {
-				r.AlreadySent++
-			} else if matches {
-				if *l, err = r.address(ctx, record); err == nil && l.isPointer {
-					pointers = append(pointers, *l)
-				} else {
-					err = deliver(l, err)
-				}
-			}
-			if err != nil {
-				return err
-			}
+		pointers, err := r.deliverComplete(ctx, chunk.Records, deliver)
+		if err != nil {
+			return err
 		}
 		return r.followPointers(ctx, pointers, deliver)
 	})
 }
 
-// reportUnsendable counts l if err says that it is unsendable, and otherwise returns err.
-func (r *Redriver) reportUnsendable(l *letter, err error) error {
+// deliverComplete delivers the selected letters that no run has sent, except for the pointers, which it returns.
+func (r *Redriver) deliverComplete(
+	ctx context.Context, records []*kgo.Record, deliver func(*letter, error) error,
+) (pointers []letter, _ error) {
+	l := new(letter)
+	for _, record := range records {
+		matches, err := r.Source.Match(ctx, record)
+		if matches && r.memory.has(record) {
+			r.AlreadySent++
+		} else if matches {
+			if *l, err = r.address(ctx, record); err == nil && l.isPointer {
+				pointers = append(pointers, *l)
+			} else {
+				err = deliver(l, err)
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return pointers, nil
+}
+
+// reportUnsendable counts a letter if err says that it is unsendable, and otherwise returns err.
+func (r *Redriver) reportUnsendable(letter position, err error) error {
 	reason, ok := errors.AsType[unsendable](err)
 	if !ok {
 		return err
 	}
 	if r.Unsendable++; !r.reasons[reason] && len(r.reasons) < maxProblems {
-		r.reasons[reason], r.Problems = true, append(r.Problems, fmt.Sprintf("%s: %s", l, reason))
+		r.reasons[reason], r.Problems = true, append(r.Problems, fmt.Sprintf("%s: %s", r.locate(letter), reason))
 	}
 	return nil
+}
+
+func (r *Redriver) locate(letter position) string {
+	return fmt.Sprintf("%s-%d at offset %d", r.Ranges[0].Topic, letter.partition, letter.offset)
 }
 
 func (r *Redriver) warn(warning string) {

@@ -7,9 +7,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/records/recordreader"
+	"minikafka/records/recordscan"
 )
 
 func TestFindOriginPairsHeadersOfLastFailure(t *testing.T) {
@@ -89,7 +92,7 @@ func TestMemoryHasExactlyLettersOfReceipts(t *testing.T) {
 		for _, run := range runs {
 			rng.Shuffle(len(run), func(i, j int) { run[i], run[j] = run[j], run[i] })
 			for _, r := range newReceipts("", run) {
-				require.True(t, m.add(r.Value))
+				require.NoError(t, m.add(r.Value))
 			}
 		}
 		for _, p := range all {
@@ -101,11 +104,35 @@ func TestMemoryHasExactlyLettersOfReceipts(t *testing.T) {
 	}
 }
 
-func TestMemoryReadsStoredFormAndRejectsOthers(t *testing.T) {
+// Every later release must read this receipt. Never edit it.
+const receiptV1 = `{"version":1,"partition":1,"offsets":[[63,64],[70,70]],"maxTimestamp":5}`
+
+func TestReceiptsKeepTheirStoredForm(t *testing.T) {
+	r := &Redriver{Ranges: []recordreader.Range{{Topic: "dlt"}}, Source: new(recordscan.Source)}
+	r.Source.Topics = kadm.TopicDetails{"dlt": {Topic: "dlt", ID: kadm.TopicID{0: 0xab, 15: 1}}}
+	written := newReceipts(r.keyPrefix(), []position{{1, 70, 3}, {1, 63, 5}, {1, 64, 4}})
+	require.Len(t, written, 1)
+	require.Equal(t, "__minikafka_redriven", written[0].Topic)
+	require.Regexp(t, `^dlt/ab000000000000000000000000000001/\w+$`, string(written[0].Key))
+	require.Equal(t, receiptV1, string(written[0].Value))
+
+	for _, stored := range []string{receiptV1, strings.Replace(receiptV1, `"version":1`, `"future":1`, 1)} {
+		m := memory{}
+		require.NoError(t, m.add([]byte(stored)))
+		for offset := range int64(128) {
+			require.Equal(t, offset == 63 || offset == 64 || offset == 70,
+				m.has(&kgo.Record{Partition: 1, Offset: offset, Timestamp: time.UnixMilli(5)}), offset)
+		}
+	}
+}
+
+func TestMemoryRejectsNewerAndInvalidReceipts(t *testing.T) {
 	m := memory{}
-	require.True(t, m.add([]byte(`{"partition":1,"offsets":[[63,64]],"maxTimestamp":5,"future":1}`)))
-	require.True(t, m.has(&kgo.Record{Partition: 1, Offset: 64, Timestamp: time.UnixMilli(5)}))
-	for _, offsets := range []string{"x", "", "[2,1]", "[-1,1]", "[0,99999]"} {
-		require.False(t, m.add([]byte(`{"offsets":[`+offsets+`]}`)), offsets)
+	for _, offsets := range []string{`[[1,2]]`, `"AQI="`} {
+		require.ErrorContains(t, m.add([]byte(`{"version":2,"offsets":`+offsets+`}`)), "newer release")
+	}
+	require.Empty(t, m)
+	for _, offsets := range []string{"x", "", "[2,1]", "[-1,1]", "[0,99999]", "[0,4000],[0,4000]"} {
+		require.ErrorContains(t, m.add([]byte(`{"version":1,"offsets":[`+offsets+`]}`)), "invalid", offsets)
 	}
 }

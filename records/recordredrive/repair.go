@@ -74,6 +74,8 @@ func (r *Redriver) repair(ctx context.Context, l *letter) (firstErr error) {
 		return errors.New("the value is neither JSON nor encoded with a known schema")
 	case decoded.JSON == nil:
 		encode = func(text []byte) ([]byte, error) { return text, nil }
+	case decoded.Format == "AVRO" && strings.Count(string(decoded.JSON), "\uFFFD") > strings.Count(document, "\uFFFD"):
+		return errors.New("a string of the value is not valid UTF-8, so encoding it again would change it")
 	case decoded.SchemaID == 0 && decoded.SchemaGUID == "":
 		document, encode = string(decoded.JSON), r.Source.Decoder.PlainValue.Encode
 	default:

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -24,6 +24,8 @@ import (
 const (
 	// transactionTimeout bounds a batch, and the time for which a killed run blocks read_committed consumers.
 	transactionTimeout = time.Minute
+	// isolationTimeout limits the search for the rejected letters of a batch, which leaves time for the commit.
+	isolationTimeout = transactionTimeout / 3
 	// creationTimeout is how long a cluster may take to create the topic of its transactions.
 	creationTimeout = 4 * time.Second
 	// A batch starts at minBatchBytes, and grows until it takes batchDuration. A slow link thus makes progress too.
@@ -33,16 +35,25 @@ const (
 	letterOverhead = 300
 )
 
+var errManyRejections = errors.New("the broker has rejected many letters")
+
 func (r *Redriver) transactionalID() string { return "minikafka.redrive." + r.Ranges[0].Topic }
 
 // probeTransactions sets r.hasTransactions. It only looks for the coordinator, so it fences no other run.
 func (r *Redriver) probeTransactions(ctx context.Context) error {
 	start, cluster := time.Now(), r.Source.Cluster
+	findState := func() error {
+		_, err := cluster.FindTopic(ctx, topics.TransactionState)
+		return err
+	}
+	if r.DryRun && admin.IsNotFound(findState()) { // The search for the coordinator would create that topic.
+		return nil
+	}
 	return kclient.Retry(ctx, kclient.Policy{MaxElapsed: transactionTimeout}, func(ctx context.Context) error {
 		err := cluster.FindTxnCoordinators(ctx, r.transactionalID()).Error()
 		isMissing := errors.Is(err, kerr.CoordinatorNotAvailable) && time.Since(start) > creationTimeout
 		if isMissing { // A single broker cannot create this topic with its default replication factor.
-			_, err := cluster.FindTopic(ctx, topics.TransactionState)
+			err := findState()
 			isMissing = admin.IsNotFound(err) || admin.IsAuthorizationError(err)
 		}
 		if r.hasTransactions = err == nil; !isMissing && !isDeclined(err) {
@@ -57,9 +68,12 @@ func isDeclined(err error) bool { return kclient.IsRejection(err) || admin.IsDec
 
 func (r *Redriver) forgoTransactions(cause error) {
 	r.hasTransactions = false
+	reason := cmp.Or(admin.DeclineReason(cause), admin.ErrorMessage(cause))
+	if admin.IsAuthorizationError(cause) {
+		reason += "; grant access with: minikafka acl allow USER write --transactional-id " + r.transactionalID()
+	}
 	r.warn(fmt.Sprintf("letters can be sent twice if this run is killed or another one runs meanwhile, "+
-		"because transactions with the ID %s are unavailable: %s",
-		r.transactionalID(), cmp.Or(admin.DeclineReason(cause), admin.ErrorMessage(cause))))
+		"because transactions with the ID %s are unavailable: %s", r.transactionalID(), reason))
 }
 
 // sender sends one batch at a time, while the scan fills the next one. It does not use a recordwriter.Writer, which
@@ -76,17 +90,19 @@ type sender struct {
 
 // batch holds copies of letters. Its memory is reused.
 type batch struct {
-	letters []outgoing
-	headers []kgo.RecordHeader
-	data    []byte
-	bytes   int
-	elapsed time.Duration
+	letters  []outgoing
+	rejected []*outgoing // The letters that the broker has rejected on their own.
+	headers  []kgo.RecordHeader
+	data     []byte
+	bytes    int
+	elapsed  time.Duration
 }
 
 type outgoing struct {
 	kgo.Record
 	from position
 	to   *Destination
+	err  error // The outcome of the last attempt.
 }
 
 func (r *Redriver) newClient() (*kgo.Client, error) {
@@ -101,6 +117,8 @@ func (r *Redriver) newClient() (*kgo.Client, error) {
 			kgo.MaxBufferedRecords(math.MaxInt32), kgo.RecordDeliveryTimeout(0), kgo.UnknownTopicRetries(-1),
 			kgo.RetryTimeout(transactionTimeout), kgo.MetadataMinAge(100 * time.Millisecond),
 			kclient.RetryClosedConnections(),
+			// A rejection then fails all later letters of its partition, so none overtakes a letter that is repeated.
+			kgo.ManualFlushing(), kgo.MaxBufferedBytes(0),
 		})
 	if r.hasTransactions {
 		opts = append(opts, kgo.TransactionalID(r.transactionalID()), kgo.TransactionTimeout(transactionTimeout))
@@ -126,18 +144,10 @@ func (s *sender) takeOver(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		listed, err := s.Source.Cluster.ListTopicsWithInternal(kadm.WithAuthorizedOps(ctx), topics.Redriven)
-		switch t := listed[topics.Redriven]; {
-		case errors.Is(t.Err, kerr.UnknownTopicOrPartition): // The next attempt checks the new topic.
-			err = cmp.Or(systemtopic.Create(ctx, s.Client, topics.Redriven), t.Err)
-		case len(t.AuthorizedOperations) > 0 && !slices.Contains(t.AuthorizedOperations, kadm.OpWrite):
-			err = kerr.TopicAuthorizationFailed // Each run would send the letters, and then fail to list them.
-		default:
-			err = cmp.Or(err, t.Err)
-		}
-		if err != nil {
-			return fmt.Errorf("failed to create or write topic %s, which lists the sent letters and needs "+
-				"cleanup.policy=compact: %w", topics.Redriven, err)
+		if err := s.checkMemoryAccess(ctx, func(ctx context.Context) error { // The next attempt checks the new topic.
+			return cmp.Or[error](systemtopic.Create(ctx, s.Client, topics.Redriven), kerr.UnknownTopicOrPartition)
+		}); err != nil {
+			return err
 		}
 		return s.loadMemory(ctx)
 	})
@@ -146,7 +156,7 @@ func (s *sender) takeOver(ctx context.Context) error {
 // add copies l, unless its destination has as many letters as the user has accepted.
 func (s *sender) add(l *letter) error {
 	if l.to.queued == l.to.Letters {
-		return nil
+		return unsendablef("topic %s would get more letters than the preview has shown; try again", l.to.Topic)
 	}
 	l.to.queued++
 	b, firstHeader := s.filling, len(s.filling.headers)
@@ -155,7 +165,7 @@ func (s *sender) add(l *letter) error {
 	}
 	b.letters = append(b.letters, outgoing{
 		Topic: l.to.Topic, Partition: l.partition, Key: b.clone(l.Key), Value: b.clone(l.Value),
-		Headers: b.headers[firstHeader:], from: position{l.Partition, l.Offset, l.Timestamp.UnixMilli()}, to: l.to,
+		Headers: b.headers[firstHeader:], from: l.position(), to: l.to,
 	})
 	if b.bytes += letterOverhead + int(recordwriter.Size(l.Record)); b.bytes < s.limit {
 		return nil
@@ -172,9 +182,25 @@ func (b *batch) clone(data []byte) []byte {
 	return b.data[len(b.data)-len(data):]
 }
 
+// settle waits for the busy batch, and counts its rejected letters.
+func (s *sender) settle() error {
+	err := s.await()
+	for _, l := range s.busy.rejected {
+		_ = s.reportUnsendable(l.from, unsendablef("topic %s has rejected it", l.Topic)) // It only counts the letter.
+		if errors.Is(l.err, kerr.InvalidRecord) {
+			s.warn("topic " + l.Topic + " has rejected letters with INVALID_RECORD; " +
+				"they may lack a schema or a key that it requires")
+		} else {
+			s.warn("topic " + l.Topic + " has rejected letters with MESSAGE_TOO_LARGE; raise its max.message.bytes")
+		}
+	}
+	s.busy.rejected = nil
+	return err
+}
+
 // flush waits for the busy batch, and starts to send the next one.
 func (s *sender) flush() error {
-	if err := s.await(); err != nil || len(s.filling.letters) == 0 {
+	if err := s.settle(); err != nil || len(s.filling.letters) == 0 {
 		return err
 	}
 	b, done := s.filling, s.busy
@@ -205,9 +231,14 @@ func (s *sender) send(b *batch) error {
 			return explainWrite(err)
 		}
 	}
-	stored, failure := s.produce(ctx, b.letters)
+	letters := make([]*outgoing, len(b.letters))
+	for i := range letters {
+		letters[i] = &b.letters[i]
+	}
+	failure := s.store(ctx, b, letters, time.Now().Add(isolationTimeout))
+	stored := slices.DeleteFunc(letters, func(l *outgoing) bool { return l.err != nil })
 	err, risk := failure, "Consumers without isolation.level=read_committed"
-	if failure == nil || !s.hasTransactions {
+	if failure == nil || errors.Is(failure, errManyRejections) || !s.hasTransactions {
 		err = s.writeReceipts(ctx, stored)
 	}
 	if s.hasTransactions { // If an abort fails, the timeout or the next run ends the transaction.
@@ -219,47 +250,72 @@ func (s *sender) send(b *batch) error {
 		return fmt.Errorf("%w\n%s can receive the last %s twice", cmp.Or(failure, err), risk,
 			humanize.Count(len(b.letters), "letter"))
 	}
-	for i := range stored {
-		stored[i].to.Sent++
+	for _, l := range stored {
+		l.to.Sent++
 	}
 	s.Sent += len(stored)
 	return failure
 }
 
-func (s *sender) writeReceipts(ctx context.Context, letters []outgoing) error {
+func (s *sender) writeReceipts(ctx context.Context, letters []*outgoing) error {
 	positions := make([]position, len(letters))
-	for i := range letters {
-		positions[i] = letters[i].from
+	for i, l := range letters {
+		positions[i] = l.from
 	}
-	if err := s.client.ProduceSync(ctx, newReceipts(s.keyPrefix, positions)...).FirstErr(); err != nil {
-		return fmt.Errorf("failed to list the sent letters in topic %s: %w", topics.Redriven, explainWrite(err))
+	var receipts []*outgoing
+	for _, r := range newReceipts(s.keyPrefix, positions) {
+		receipts = append(receipts, &outgoing{Record: *r})
+	}
+	if failed := s.produce(ctx, receipts); len(failed) > 0 {
+		return fmt.Errorf("failed to list the sent letters in topic %s: %w",
+			topics.Redriven, explainWrite(failed[0].err))
 	}
 	return nil
 }
 
-// produce returns the letters that are acknowledged, and the error of the first other one.
-func (s *sender) produce(ctx context.Context, letters []outgoing) (stored []outgoing, failure error) {
-	records := make([]*kgo.Record, len(letters))
-	for i := range letters {
-		records[i] = &letters[i].Record
-	}
-	results := s.client.ProduceSync(ctx, records...)
-	if results.FirstErr() == nil {
-		return letters, nil
-	}
-	errs := map[*kgo.Record]error{}
-	for _, result := range results {
-		errs[result.Record] = result.Err
-	}
-	for i, l := range letters {
-		if err := errs[records[i]]; err == nil {
-			stored = append(stored, l)
-		} else if failure == nil {
-			failure = fmt.Errorf("failed to write to %s-%d, from the letter in partition %d at offset %d on: %w",
-				l.Topic, l.Partition, l.from.partition, l.from.offset, explainWrite(err))
+// store writes letters of b, and adds those that the broker rejects to b.rejected. The broker rejects whole batches,
+// so store repeats the failed letters in halves, until the deadline. An abort would be simpler, but each further run
+// would then show the preceding letters again to the consumers that read uncommitted records.
+func (s *sender) store(ctx context.Context, b *batch, letters []*outgoing, deadline time.Time) error {
+	failed := s.produce(ctx, letters)
+	for _, l := range failed {
+		if !errors.Is(l.err, kerr.InvalidRecord) && !errors.Is(l.err, kerr.MessageTooLarge) {
+			return fmt.Errorf("failed to write to %s-%d, from the letter in %s on: %w",
+				l.Topic, l.Partition, s.locate(l.from), explainWrite(l.err))
 		}
 	}
-	return stored, failure
+	if len(failed) == 0 || len(letters) == 1 {
+		b.rejected = append(b.rejected, failed...)
+		return nil
+	}
+	for half := range slices.Chunk(failed, (len(failed)+1)/2) {
+		if time.Now().After(deadline) {
+			return errManyRejections
+		} else if err := s.store(ctx, b, half, deadline); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// produce sets the outcome of each record, and returns those that are not acknowledged.
+func (s *sender) produce(ctx context.Context, records []*outgoing) (failed []*outgoing) {
+	var wg sync.WaitGroup
+	wg.Add(len(records))
+	for _, r := range records {
+		s.client.Produce(ctx, &r.Record, func(_ *kgo.Record, err error) {
+			r.err = err
+			wg.Done()
+		})
+	}
+	_ = s.client.Flush(ctx) // The end of ctx fails the records.
+	wg.Wait()
+	for _, r := range records {
+		if r.err != nil {
+			failed = append(failed, r)
+		}
+	}
+	return failed
 }
 
 // awaitMarkers lets a consumer that starts after the run find its letters. A commit returns before they are visible.
