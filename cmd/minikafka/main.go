@@ -138,7 +138,8 @@ func rootCommand() *cobra.Command {
 	// Setting one of cobra's templates would link text/template, whose use of reflection makes the linker keep
 	// every exported method. That adds 6 MB to the binary.
 	cmd.Version = versionString()
-	cmd.Example = `minikafka dev --detach
+	cmd.Example = `minikafka
+minikafka dev --detach
 minikafka topic create orders
 echo hello | minikafka produce orders
 minikafka consume orders --follow
