@@ -198,6 +198,15 @@ func TestRedriveSkipsLettersThatBrokerRejects(t *testing.T) {
 	s.awaitOutput(line, "Sent 5 letters")
 }
 
+func TestRedriveWarnsThatHeadersOverrideTopic(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.prepare("topic create orders staging dlt -p 2")
+	s.write("dlt", springLetter("a", "1", 0))
+	require.Contains(t, s.runLine("redrive dlt --topic staging --dry-run"), "go to that topic, and not to staging")
+	require.NotContains(t, s.runLine("redrive dlt --topic orders --dry-run"), "warning")
+}
+
 func TestRedriveCountLimitsUnsentLetters(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t)

@@ -59,7 +59,7 @@ func (r *Redriver) findDestination(ctx context.Context, name string) (*Destinati
 	}
 	switch {
 	case name == "":
-		return nil, unsendable("its headers name no other topic; give its destination, with --topic or in the form")
+		return nil, unsendable("its headers name no other topic; name one with --topic, or as Topic in the console")
 	case name == r.Ranges[0].Topic:
 		return nil, unsendable("its destination is the dead-letter topic")
 	case len(name) > maxTopicName:

@@ -91,6 +91,9 @@ func (r *Redriver) Plan(ctx context.Context) (effects admin.Effects, err error) 
 			r.Destinations, effects = append(r.Destinations, d), append(effects, d.findEffects(ctx)...)
 		}
 	}
+	if r.Topic != "" && slices.ContainsFunc(r.Destinations, func(d *Destination) bool { return d.Topic != r.Topic }) {
+		r.warn("letters whose headers name a topic go to that topic, and not to " + humanize.Name(r.Topic))
+	}
 	return effects, r.probeTransactions(ctx)
 }
 
