@@ -49,7 +49,8 @@ func (s *session) awaitGroup(group, topic string, timeout time.Duration) error {
 	for pause := minGroupWaitPause; ; pause = min(pause*3/2, maxGroupWaitPause) {
 		// The deadline does not interrupt a check, which would leave the state unknown.
 		ctx, cancel := context.WithTimeout(s.ctx, requestTimeout)
-		pending, err := (&groupCheck{session: s}).run(ctx, group, topic)
+		check := &groupCheck{session: s}
+		pending, err := check.run(ctx, group, topic)
 		cancel()
 		isOver := !time.Now().Before(deadline)
 		switch {
@@ -59,9 +60,12 @@ func (s *session) awaitGroup(group, topic string, timeout time.Duration) error {
 		case err != nil && (isOver || admin.IsDeclined(err)):
 			return err
 		case isOver:
-			return exitErrorf(exitFailure, "timed out after %v waiting for group %s to catch up: %s\n"+
-				"For more, run: minikafka group show %s", timeout, humanize.Name(group), pending,
-				humanize.Arg(group, "GROUP"))
+			advice := "For more, run: minikafka group show " + humanize.Arg(group, "GROUP")
+			if check.group.State == "" { // That command would fail.
+				advice = "For the groups that exist, run: minikafka group list"
+			}
+			return exitErrorf(exitFailure, "timed out after %v waiting for group %s to catch up: %s\n%s",
+				timeout, humanize.Name(group), pending, advice)
 		case !kclient.Sleep(s.ctx, min(pause, time.Until(deadline))):
 			return s.ctx.Err()
 		}

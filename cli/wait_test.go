@@ -53,14 +53,16 @@ func TestGroupWaitIgnoresWhatConsumerCannotRead(t *testing.T) {
 	t.Parallel()
 	s := startBrokerAndCLI(t)
 	const check = "group wait billing --timeout 0"
-	require.Regexp(t, "^timed out .*: the group does not exist, and no .*\n.*\nstatus 1\n$", s.runLine(check))
+	require.Regexp(t, "^timed out .*: the group does not exist, and no .*\n.* group list\nstatus 1\n$",
+		s.runLine(check))
 	require.Contains(t, s.runLine(check+" --topic orders"), "topic orders does not exist")
 	require.NotContains(t, s.runLine("produce orders tea coffee"), "status")
 	waiting := s.runInBackground("group wait billing --timeout 5m")
 	require.Contains(t, s.runLine(check+" --topic orders"), "orders-0: no committed offset, next record at offset 0")
 	require.NotContains(t, s.runLine("consume orders --group billing -n 1"), "status")
 	require.Contains(t, s.runLine(check), "the group is Empty with 0 members\n"+
-		"  orders-0: committed offset 1, next record at offset 1, end offset 2, assigned to no member\n")
+		"  orders-0: committed offset 1, next record at offset 1, end offset 2, assigned to no member\n"+
+		"For more, run: minikafka group show billing\n")
 	require.NotContains(t, s.runLine("consume orders --group billing"), "status")
 	require.Empty(t, waiting())
 
