@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"minikafka/cli/project"
+	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/logguard"
 )
 
@@ -83,7 +85,22 @@ func (s *devFlags) launch(cmd *cobra.Command) error {
 	}
 	cmd.PrintErr(logguard.Escape(launch.Log, "\n\t"))
 	printLaunch(cmd.OutOrStdout(), launch.Broker)
+	noteOuterBroker(cmd, dir)
 	return nil
+}
+
+// noteOuterBroker says that the new broker of dir hides a running one above it. A nested checkout wants that, but a
+// user who has only repeated the command in a subdirectory would miss their records.
+func noteOuterBroker(cmd *cobra.Command, dir string) {
+	dir, err := filepath.EvalSymlinks(dir)
+	if err != nil || dir == filepath.Dir(dir) {
+		return
+	}
+	if outer, err := project.Find(filepath.Dir(dir)); err == nil && outer != nil && outer.State == project.Ready {
+		cmd.PrintErrf("note: this is a second broker, and commands here no longer use that of %s. "+
+			"To undo that, run minikafka stop, and delete %s.\n",
+			humanize.Line(outer.Dir), humanize.Line(filepath.Join(dir, project.DataDir)))
+	}
 }
 
 // givenFlags returns the arguments that set each flag of the command line, by the flag's name. It omits the

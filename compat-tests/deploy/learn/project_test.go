@@ -103,6 +103,13 @@ func TestTwoCheckoutsKeepTheirRecordsAndPorts(t *testing.T) {
 	require.Equal(t, addresses, c.must("a", "minikafka env")+c.must("b", "minikafka env"))
 }
 
+func TestBrokerInSubdirectoryNamesTheOneThatItHides(t *testing.T) {
+	c := openCheckouts(t)
+	require.NotContains(t, c.must("a", detach+" && minikafka produce orders tea"), "second broker")
+	c.expect("a/src", detach, `this is a second broker, .* that of \S+/a\. .* delete \S+/a/src/minikafka-data`)
+	c.expect("a/src", "minikafka stop && rm -r minikafka-data && "+consume, "\ntea\n$")
+}
+
 func TestCommandsRefuseProjectThatHasTakenThePort(t *testing.T) {
 	for name, endBroker := range map[string]string{
 		"stop": detach + " && minikafka stop",
