@@ -89,6 +89,26 @@ func TestClientRequestsOneTokenAsKafkaClientsDo(t *testing.T) {
 	require.ErrorContains(t, err, "status 401")
 }
 
+func TestClientRetriesOnlyOverloadedEndpoint(t *testing.T) {
+	issuer := testtoken.Start(t, time.Hour)
+	for status, wantRequests := range map[int]int32{
+		http.StatusServiceUnavailable: 3, http.StatusTooManyRequests: 3, http.StatusUnauthorized: 1,
+	} {
+		var requests atomic.Int32
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if requests.Add(1) <= 2 {
+				w.WriteHeader(status)
+				return
+			}
+			issuer.ServeHTTP(w, r)
+		}))
+		_, _, err := Client{Endpoint: server.URL, ID: testtoken.ClientID, Secret: testtoken.Secret}.fetch(t.Context())
+		server.Close()
+		require.Equal(t, status == http.StatusUnauthorized, err != nil, "status %d: %v", status, err)
+		require.Equal(t, wantRequests, requests.Load(), status)
+	}
+}
+
 func TestClientErrorsHoldNoSecrets(t *testing.T) {
 	issuer := testtoken.Start(t, time.Hour)
 	_, err := Client{Endpoint: issuer.URL + "?key=hunter2", ID: "alice", Secret: "hunter2"}.Token(t.Context())

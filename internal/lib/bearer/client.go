@@ -23,6 +23,10 @@ import (
 
 const (
 	requestTimeout = 10 * time.Second
+	// maxRetries and firstBackoff, which doubles with each retry, apply to an overloaded endpoint. The backoff is the
+	// default of Kafka's Java client.
+	maxRetries   = 4
+	firstBackoff = 100 * time.Millisecond
 	// maxReasonBytes bounds the part of a response that an error quotes.
 	maxReasonBytes = 500
 )
@@ -64,11 +68,17 @@ func (c Client) fetch(ctx context.Context) (token string, expiry time.Time, _ er
 	if c.Audience != "" {
 		config.EndpointParams = url.Values{"audience": {c.Audience}}
 	}
-	t, err := config.Token(context.WithValue(ctx, oauth2.HTTPClient, &http.Client{
+	ctx = context.WithValue(ctx, oauth2.HTTPClient, &http.Client{
 		Transport: transport{c}, Timeout: requestTimeout,
 		// A redirect could lead the secret to a cleartext connection.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}))
+	})
+	t, err := config.Token(ctx)
+	// A failure to connect is final, so that a wrong address fails quickly.
+	for retries := 0; retries < maxRetries && isOverload(err); retries++ {
+		time.Sleep(firstBackoff << retries)
+		t, err = config.Token(ctx)
+	}
 	if err == nil && !IsToken(t.AccessToken) {
 		err = errors.New("its access_token has invalid characters")
 	}
@@ -83,6 +93,16 @@ func (c Client) fetch(ctx context.Context) (token string, expiry time.Time, _ er
 	return t.AccessToken, expiry, nil
 }
 
+// isOverload reports whether err is a response of the endpoint that asks for a retry.
+func isOverload(err error) bool {
+	rejection, ok := errors.AsType[*oauth2.RetrieveError](err)
+	if !ok {
+		return false
+	}
+	status := rejection.Response.StatusCode
+	return status >= http.StatusInternalServerError || status == http.StatusTooManyRequests
+}
+
 // explain returns an error with the reason and the fix for err. It quotes only the error fields of a response.
 func (c Client) explain(err error) error {
 	category := ErrNoToken
@@ -94,7 +114,7 @@ func (c Client) explain(err error) error {
 		status := rejection.Response.StatusCode
 		reason = fmt.Sprint("status ", status, " ", rejection.ErrorCode, " ", rejection.ErrorDescription)
 		switch {
-		case status >= http.StatusInternalServerError, status == http.StatusTooManyRequests:
+		case isOverload(err):
 			remedy, category = "try again later", ErrUnavailable
 		case rejection.ErrorCode != "", status == http.StatusUnauthorized:
 			remedy = "check the client ID, the client secret and the scope"
