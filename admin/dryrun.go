@@ -72,3 +72,26 @@ func (c *Cluster) checkGroupDeletion(ctx context.Context, name string) error {
 	}
 	return err
 }
+
+func (c *Cluster) checkTopicChunk(ctx context.Context, names []string) (map[string]error, error) {
+	m, err := c.Metadata(kadm.WithAuthorizedOps(ctx), names...)
+	errs := map[string]error{}
+	for name, t := range m.Topics {
+		errs[name] = checkOperation(t.AuthorizedOperations, kadm.OpDelete, kerr.TopicAuthorizationFailed)
+	}
+	return errs, err
+}
+
+// checkGroupChunk checks only classic groups, as checkGroupDeletion does.
+func (c *Cluster) checkGroupChunk(ctx context.Context, names []string) (map[string]error, error) {
+	errs := map[string]error{}
+	for results := range kclient.DescribeClassicGroups(ctx, c.raw, names) {
+		for _, r := range results {
+			if r.Entry != nil {
+				authorized := kadm.DecodeACLOperations(r.Entry.AuthorizedOperations)
+				errs[r.Entry.Group] = checkOperation(authorized, kadm.OpDelete, kerr.GroupAuthorizationFailed)
+			}
+		}
+	}
+	return errs, nil
+}

@@ -54,34 +54,45 @@ type PatternDeleter struct {
 	Plan func(*Cluster, context.Context, []*regexp.Regexp) (DeletionPlan, error)
 	// deleteChunk returns the error of each name. An absent name has no outcome.
 	deleteChunk func(*Cluster, context.Context, []string) (map[string]error, error)
+	// checkChunk replaces deleteChunk in a dry run. It returns the denial of each name that may not be deleted.
+	checkChunk func(*Cluster, context.Context, []string) (map[string]error, error)
 }
 
 // TopicDeleter returns the PatternDeleter for topics. It never selects an internal topic. Other systems
 // keep their state in topics that start with an underscore, so only a pattern that also does selects those.
 func TopicDeleter() PatternDeleter {
-	return PatternDeleter{"topic", (*Cluster).planTopicDeletion, (*Cluster).deleteTopicChunk}
+	return PatternDeleter{
+		"topic", (*Cluster).planTopicDeletion, (*Cluster).deleteTopicChunk, (*Cluster).checkTopicChunk,
+	}
 }
 
 // GroupDeleter returns the PatternDeleter for groups. It selects no group of a lock, and none with members.
 func GroupDeleter() PatternDeleter {
-	return PatternDeleter{"group", (*Cluster).planGroupDeletion, (*Cluster).deleteGroupChunk}
+	return PatternDeleter{
+		"group", (*Cluster).planGroupDeletion, (*Cluster).deleteGroupChunk, (*Cluster).checkGroupChunk,
+	}
 }
 
 // Delete calls report with the outcome of each name, in order. It stops at a request that fails as a whole.
+// If c.DryRun is set, it only checks the ACLs.
 func (d PatternDeleter) Delete(ctx context.Context, c *Cluster, names []string, report func(string, error)) error {
+	send, failed := d.deleteChunk, "failed to delete"
+	if c.DryRun {
+		send, failed = d.checkChunk, "cannot delete"
+	}
 	for chunk := range slices.Chunk(names, deletionChunk) {
 		results, err := kclient.Call(ctx, kclient.DefaultTimeout, func(ctx context.Context) (map[string]error, error) {
-			return d.deleteChunk(c, ctx, chunk)
+			return send(c, ctx, chunk)
 		})
 		for _, name := range chunk {
 			if failure, ok := results[name]; failure != nil {
-				report(name, fmt.Errorf("failed to delete %s %s: %w", d.Kind, humanize.Name(name), failure))
+				report(name, fmt.Errorf("%s %s %s: %w", failed, d.Kind, humanize.Name(name), failure))
 			} else if ok {
 				report(name, nil)
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("failed to delete the remaining %ss: %w", d.Kind, err)
+			return fmt.Errorf("%s the remaining %ss: %w", failed, d.Kind, err)
 		}
 	}
 	return nil

@@ -88,3 +88,18 @@ func TestDryRunChecksAndChangesNothing(t *testing.T) {
 	require.Equal(t, before, state())
 	require.Contains(t, run("topic purge table"), "cleanup.policy is only compact")
 }
+
+func TestDryRunOfPatternDeletionChecksACLs(t *testing.T) {
+	t.Parallel()
+	s, asAlice := startWithACLs(t)
+	s.prepare("produce own a", "produce other a", "consume own --group own", "consume own --group other",
+		"acl allow alice delete --topic own --group own")
+	require.Eventually(t, func() bool { return strings.Contains(asAlice("acl list"), "delete") },
+		time.Minute, 20*time.Millisecond)
+	for _, kind := range []string{"topic", "group"} {
+		require.Contains(t, asAlice(kind+" delete --regex ow. --dry-run"), "Would delete 1 "+kind)
+		require.Regexp(t, `(?s)^cannot delete `+kind+` other: \w+_AUTHORIZATION_FAILED.*status 1\n$`,
+			asAlice(kind+" delete --regex o.* --dry-run"))
+		require.Regexp(t, `\nother .*\nown `, s.runLine(kind+" list"))
+	}
+}

@@ -44,6 +44,13 @@ func (s *session) deleteMatching(deleter admin.PatternDeleter, texts []string, i
 		return exitErrorf(exitNotFound, "no %s that can be deleted matches %s; a pattern must match a whole name, "+
 			"as test-.* does", deleter.Kind, humanize.Names(texts, " or "))
 	case s.DryRun:
+		var denials []error
+		err := deleter.Delete(s.ctx, s.WithDryRun(), plan.Names, func(_ string, err error) {
+			denials = append(denials, err)
+		})
+		if err := errors.Join(append(denials, err)...); err != nil {
+			return err
+		}
 		for _, effect := range plan.Effects {
 			s.printDryRun("%s", effect.Message)
 		}
