@@ -212,3 +212,20 @@ func TestReadOnlyProfileAllowsEveryCommandThatOnlyReads(t *testing.T) {
 	}
 	require.Equal(t, before, describe())
 }
+
+func TestReplacedProfileStaysReadOnly(t *testing.T) {
+	useEmptyProfileDirectory(t)
+	s := newTestCLIFromEnv(t, "")
+	run := func(line string) string { return s.run("", strings.Fields(line)...) }
+	const replace = "profile create prod --replace -b 127.0.0.1:1"
+	run(replace + " --read-only")
+	require.Contains(t, run(replace), "stays read-only")
+	require.Contains(t, run("consume orders --group g --profile prod"), "omit --group, or use another profile")
+	require.Contains(t, run("console --allow-writes --profile prod"), "omit --allow-writes, or use another profile")
+
+	for _, source := range []string{"", " --profile prod"} {
+		run(replace + " --read-only")
+		require.Contains(t, run(replace+" --read-only=false"+source), "Saved profile")
+		require.Equal(t, "bootstrap.servers=127.0.0.1:1\n", run("profile show prod"))
+	}
+}

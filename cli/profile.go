@@ -185,8 +185,17 @@ func profileCreateCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if *readOnly {
+		// Saving a new password must not remove the protection. An unreadable profile has none to keep.
+		previous, _ := readProfile(args[0])
+		staysReadOnly := previous.IsReadOnly() && !cmd.Flags().Changed("read-only")
+		if staysReadOnly && !props.IsReadOnly() {
+			_, _ = fmt.Fprintf(s.stderr, "note: profile %s stays read-only; to allow writes, add --read-only=false\n",
+				args[0])
+		}
+		if *readOnly || staysReadOnly {
 			props[properties.ReadOnlyProperty] = "true"
+		} else if cmd.Flags().Changed("read-only") {
+			delete(props, properties.ReadOnlyProperty)
 		}
 		if err := makeLocationsAbsolute(props); err != nil {
 			return err

@@ -108,8 +108,7 @@ func (o *commonFlags) openSession(cmd *cobra.Command) (*session, error) {
 	}
 	// The clients would fail at their first write; see properties.ReadOnlyProperty. This says why, before any work.
 	if props.IsReadOnly() && !isReadOnly(cmd) && !s.isDryRun && !o.onlyReads {
-		return nil, exitErrorf(exitFailure, "%s can write, but %w; use another profile", cmd.CommandPath(),
-			properties.ErrReadOnly)
+		return nil, readOnlyError(cmd)
 	}
 	if err := props.CheckLogin(); err != nil {
 		return nil, usageError("%w", err)
@@ -365,4 +364,17 @@ func (s *session) suggestIfNotFound(err error, kind, name string, names func() [
 			kind, name, humanize.Names(similar, " or "))
 	}
 	return exitErrorf(exitNotFound, "%s %q does not exist; see minikafka %[1]s list", kind, name)
+}
+
+// readOnlyError rejects a command that can write. It names the flag without which the command would only read.
+func readOnlyError(cmd *cobra.Command) error {
+	command, remedy := cmd.CommandPath(), "use another profile"
+	for _, flag := range map[string][]string{
+		"minikafka consume": {"group", "share-group"}, "minikafka console": {allowWritesFlag},
+	}[command] {
+		if cmd.Flags().Changed(flag) {
+			command, remedy = command+" --"+flag, "omit --"+flag+", or "+remedy
+		}
+	}
+	return exitErrorf(exitFailure, "%s can write, but %w; %s", command, properties.ErrReadOnly, remedy)
 }
