@@ -56,6 +56,9 @@ func (i *Issuer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	expiry := time.Now().Add(i.lifetime)
+	if n := len(i.grants); n > 0 && expiry.Sub(i.grants[n-1].Expiry) < time.Millisecond {
+		expiry = i.grants[n-1].Expiry.Add(time.Millisecond) // Only the expiry distinguishes two tokens.
+	}
 	i.grants = append(i.grants, Grant{r.PostForm, JWT(expiry), expiry})
 	_, _ = fmt.Fprintf(w, `{"access_token":%q,"token_type":"Bearer","expires_in":%d}`,
 		JWT(expiry), int(i.lifetime.Seconds()))
