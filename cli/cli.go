@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"minikafka/admin"
+	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/units"
 )
@@ -245,9 +246,9 @@ func withSession(cmd *cobra.Command, run func(*session, []string) error) *cobra.
 	return cmd
 }
 
-// WithClient is like withSession for a command of another package. servers lists the bootstrap servers.
-func WithClient(cmd *cobra.Command, run func(client *kgo.Client, servers string) error) *cobra.Command {
-	return withSession(cmd, func(s *session, _ []string) error { return run(s.client, s.servers) })
+// WithClient is like withSession for a command of another package.
+func WithClient(cmd *cobra.Command, run func(*kgo.Client, properties.Properties) error) *cobra.Command {
+	return withSession(cmd, func(s *session, _ []string) error { return run(s.client, s.props) })
 }
 
 // isReadOnly reports whether cmd is known to change nothing in the cluster.

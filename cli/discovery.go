@@ -153,7 +153,7 @@ func checkSubstitute(
 ) error {
 	var other *project.Broker
 	if dataDir != "" {
-		other, _ = project.Find(dataDir) // On error, the broker is unknown.
+		other, _ = project.FindByLogDir(dataDir) // On error, the broker is unknown.
 	}
 	switch {
 	case other != nil && other.Dir == own.Dir: // It was started here, with --data-dir or as minikafka server.

@@ -18,13 +18,14 @@ import (
 
 	"minikafka/config"
 	"minikafka/internal/kclient"
+	"minikafka/internal/kclient/properties"
 	"minikafka/internal/lib/humanize"
 	"minikafka/internal/lib/kafkaversion"
 	"minikafka/internal/spec/mirrorspec"
 )
 
 // Connector adds minikafka's connection flags to cmd, and makes it call run with a connected client.
-type Connector func(cmd *cobra.Command, run func(client *kgo.Client, servers string) error) *cobra.Command
+type Connector func(cmd *cobra.Command, run func(*kgo.Client, properties.Properties) error) *cobra.Command
 
 // MigrateCheck returns `minikafka migrate check`, which reports conditions that would block a
 // migration or lose data. supports returns an error for a feature level that Mini Kafka lacks.
@@ -55,12 +56,12 @@ func MigratePlan(connect Connector) *cobra.Command {
 // withMigrationClient makes cmd run an action. Kafka has no such tool, so it takes the flags of minikafka's commands.
 func withMigrationClient(connect Connector, cmd *cobra.Command, action toolAction) *cobra.Command {
 	printsVersion := cmd.Flags().Bool("version", false, "print the Apache Kafka version that this tool matches")
-	run := connect(cmd, func(client *kgo.Client, servers string) error {
+	run := connect(cmd, func(client *kgo.Client, props properties.Properties) error {
 		l := newCommandLine(cmd, nil)
-		ctx, cancel := context.WithTimeout(l.ctx, time.Minute)
+		ctx, cancel := context.WithTimeout(l.ctx, props.Millis("default.api.timeout.ms", time.Minute))
 		defer cancel()
-		err := action(l, &adminClient{Client: client, ctx: ctx, cancel: cancel, bootstrapServers: servers})
-		return errors.Join(err, l.out.Flush())
+		a := &adminClient{Client: client, ctx: ctx, cancel: cancel, bootstrapServers: props["bootstrap.servers"]}
+		return errors.Join(action(l, a), l.out.Flush())
 	}).RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !*printsVersion {

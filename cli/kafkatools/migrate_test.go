@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -32,6 +34,10 @@ func TestMigrateCheckAndPlan(t *testing.T) {
 		"", "$B",
 	)
 	require.Contains(t, out, "STOP  metadata.version is too new\n")
+	file := filepath.Join(t.TempDir(), "client.properties")
+	require.NoError(t, os.WriteFile(file, []byte("default.api.timeout.ms=0\n"), 0o600))
+	_, err = s.execute(MigratePlan(cli.WithClient), "", "$B --broker-map 1:3 --command-config "+file)
+	require.Error(t, err, "the file's timeout applies")
 
 	require.JSONEq(t,
 		`{"version":1,"partitions":[{"topic":"t1","partition":0,"replicas":[3,2],"log_dirs":["any","any"]},`+

@@ -1,7 +1,7 @@
 // Package project ties a development broker to a directory, so that the commands in that directory
 // and below can find, use and stop it.
 //
-// The only state is the file minikafka-data/dev.json. Its content says how to connect, and locks on
+// The state is in the file minikafka-data/dev.json. Its content says how to connect, and locks on
 // its bytes say whether that is still true. The system releases a lock when its process ends, and no
 // copy of the file has one, so nothing is stale after a kill, a reboot or a copy. No process ID is
 // stored, and no signal is sent: a broker stops itself when it sees the lock of a stop request.
@@ -82,10 +82,7 @@ type Broker struct {
 // Find returns the broker of the nearest project at or above dir, or nil if there is none. It returns
 // ErrUntrusted if that project is another user's.
 func Find(dir string) (*Broker, error) {
-	dir, err := filepath.Abs(dir)
-	if err == nil {
-		dir, err = filepath.EvalSymlinks(dir)
-	}
+	dir, err := realPath(dir)
 	if err != nil {
 		return nil, nil //nolint:nilerr,nilnil // No project contains a directory that does not exist.
 	}

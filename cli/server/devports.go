@@ -21,6 +21,7 @@ const (
 	consolePort           = 9580
 	defaultConsoleAddress = "localhost:9580"
 	defaultControlPort    = 8079
+	defaultKafkaPort      = 9092
 	// firstControllerPort is used by node 1, if it is free.
 	firstControllerPort = 10092
 	// httpPortStep separates the nodes' HTTP ports. Consecutive ports would take 8082 and 8083 from

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -113,6 +114,9 @@ func (s *devFlags) publish(c *devCluster, control string, ports *portReservation
 	info.Addresses = s.describeCluster(c, control)
 	for _, n := range c.nodes {
 		info.KafkaPorts = append(info.KafkaPorts, n.kafkaPorts()...)
+		for _, dir := range config.Get(n.options.Config, config.LogDirs) {
+			s.claim.file.MarkLogDir(dir)
+		}
 	}
 	if s.isDetached {
 		info.ChosenPorts = ports.chosen
@@ -133,11 +137,13 @@ func (s *devFlags) describeCluster(c *devCluster, control string) project.Addres
 	first := c.nodes[0].latest.Load()
 	a := project.Addresses{ConsoleURL: first.HTTPURL(), SchemaRegistryURL: first.SchemaRegistryURL()}
 	a.ControlURL = controlURL(control)
+	// Of several listeners, the one on the default port is the one that is meant for clients on this host.
+	index := max(slices.Index(c.nodes[0].kafkaPorts(), defaultKafkaPort), 0)
 	var servers []string
 	for _, n := range c.nodes {
 		listeners, _ := config.Listeners(n.options.Config) // The node has bound them.
-		servers = append(servers, localAddress(n.latest.Load(), listeners[0]))
-		a.Security.Protocol = listeners[0].Protocol.String()
+		servers = append(servers, localAddress(n.latest.Load(), listeners[index]))
+		a.Security.Protocol = listeners[index].Protocol.String()
 	}
 	a.BootstrapServers = strings.Join(servers, ",")
 	if s.authority != nil {

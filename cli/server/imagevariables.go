@@ -28,7 +28,7 @@ const (
 func otherVariablePattern() *regexp.Regexp {
 	return regexp.MustCompile(
 		`^MINIKAFKA_((APPLY|CONFIG|FEATURES|REDPANDA_ARGS|BROKERS|COMMAND_CONFIG|PROFILE|BACKUP_URL|LOCK_TOKEN|` +
-			`SCHEMA_REGISTRY_(URL|TOKEN|USER_INFO)|TEST_\w+)=|` +
+			`(CONSOLE|CONTROL)_URL|SCHEMA_REGISTRY_(URL|TOKEN|USER_INFO)|TEST_\w+)=|` +
 			`(\w+_)?(SERVICE_(HOST|PORT\w*)=|PORT=(tcp|udp)://|PORT_\d+_(TCP|UDP)|NAME=/|ENV_))`)
 }
 
@@ -119,8 +119,7 @@ func expireMembersDefaults() map[string]string {
 // The listener for the host's port makes the advertised address work inside the container too. Clients of
 // host.docker.internal need their own, because they arrive from the same address as those on the host.
 func (e *imageEnv) translatePublishedPorts() error {
-	const defaultPort = 9092
-	usedPorts := []uint64{containerConsolePort, 8081, defaultPort}
+	usedPorts := []uint64{containerConsolePort, 8081, defaultKafkaPort}
 	listeners, protocols := "PLAINTEXT://:9092", "PLAINTEXT:PLAINTEXT"
 	for _, p := range []struct{ variable, listener, host string }{
 		{hostPortEnv, "HOST", "127.0.0.1"}, {gatewayPortEnv, "GATEWAY", "host.docker.internal"},
@@ -145,7 +144,7 @@ func (e *imageEnv) translatePublishedPorts() error {
 		address := broker.PublishedAddress{Host: p.host, Port: uint16(port)}
 		if p.variable == hostPortEnv {
 			e.published["PLAINTEXT"] = address
-			if port == defaultPort {
+			if port == defaultKafkaPort {
 				continue
 			}
 		}

@@ -78,7 +78,7 @@ func TestMisspelledAndContradictoryVariablesAreRejected(t *testing.T) {
 func TestVariablesOfOtherProgramsAreAccepted(t *testing.T) {
 	_, _, err := readContainerConfig("MINIKAFKA_BROKERS=h:1 MINIKAFKA_SCHEMA_REGISTRY_URL=http://h " +
 		"MINIKAFKA_PORT=tcp://10.0.0.1:1 MINIKAFKA_0_EXTERNAL_SERVICE_PORT_KAFKA=1 MINIKAFKA_PORT_1_TCP_ADDR=a " +
-		"MINIKAFKA_GATEWAY_PORT=tcp://10.0.0.1:1 " +
+		"MINIKAFKA_GATEWAY_PORT=tcp://10.0.0.1:1 MINIKAFKA_CONSOLE_URL=http://h MINIKAFKA_CONTROL_URL=http://h " +
 		"MINIKAFKA_RACK=a KAFKA_BROKER_RACK=${env:MINIKAFKA_RACK} KAFKA_CONFIG_PROVIDERS=env " +
 		"KAFKA_CONFIG_PROVIDERS_ENV_CLASS=org.apache.kafka.common.config.provider.EnvVarConfigProvider")
 	require.NoError(t, err)

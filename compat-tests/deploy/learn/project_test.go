@@ -135,6 +135,31 @@ echo $((pid - 1)) >/proc/sys/kernel/ns_last_pid; sleep 600 & [ $! = $pid ]`,
 	}
 }
 
+func TestCommandsRefuseProjectWithDataElsewhere(t *testing.T) {
+	for name, start := range map[string]string{
+		"outside":        detach + " --data-dir ../data",
+		"symbolic link":  "mkdir ../data && ln -s ../data minikafka-data && " + detach,
+		"in the project": detach + " --data-dir ../a/data",
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := openCheckouts(t)
+			c.must("a", detach+" && minikafka stop")
+			c.expect("b", start, "listening on 127.0.0.1:9092")
+			for _, command := range []string{"produce orders tea", "inject stop-node 1"} {
+				c.expect("a", "minikafka "+command, refusedB)
+			}
+			c.expect("b", consume, "^$")
+		})
+	}
+}
+
+func TestCommandsPreferListenerOnDefaultPort(t *testing.T) {
+	c := openCheckouts(t)
+	c.must("a", detach+" --override listeners=PLAINTEXT://localhost:29092,HOST://localhost:9092"+
+		" --override listener.security.protocol.map=PLAINTEXT:PLAINTEXT,HOST:PLAINTEXT,CONTROLLER:PLAINTEXT")
+	c.expect("a", "minikafka health && address", "^127.0.0.1:9092\n$")
+}
+
 func TestCommandsRefusePortThatNodeHasGivenUp(t *testing.T) {
 	c := openCheckouts(t)
 	c.must("a", detach+` && minikafka produce orders tea
