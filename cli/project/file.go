@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"minikafka/internal/lib/vfs"
 )
@@ -33,6 +34,9 @@ func portLock(port int) int64 { return firstPortLock + int64(port) }
 type File struct {
 	dir  string
 	file *os.File
+	// ownLocks holds the offsets that f has locked. They must not be tested or locked again: on Windows,
+	// a test would turn the lock into a shared one, which other tests do not see.
+	ownLocks sync.Map
 }
 
 // Create opens the file of the project dir, and creates it if needed. DataDir must exist. It returns
@@ -51,7 +55,7 @@ func open(dir string, flag int) (*File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &File{dir, file}, nil
+	return &File{dir: dir, file: file}, nil
 }
 
 // openOwn opens a regular file of this user in a directory of this user. Otherwise, whoever can write to a
@@ -123,17 +127,17 @@ func (f *File) Publish(info Info) error {
 }
 
 // Retract makes the broker Changing, because it is about to stop.
-func (f *File) Retract() { unlock(f.file, readyLock) }
+func (f *File) Retract() { f.unlock(readyLock) }
 
 // Resign undoes Claim, so that commands do not wait for a broker that has failed to call Publish.
-func (f *File) Resign() { unlock(f.file, runningLock) }
+func (f *File) Resign() { f.unlock(runningLock) }
 
 // SetServing records whether a node listens on port. See Broker.Serves.
 func (f *File) SetServing(port int, isServing bool) {
 	if isServing {
 		_ = f.lock(portLock(port)) // Without the lock, commands refuse the port, which is safe.
 	} else {
-		unlock(f.file, portLock(port))
+		f.unlock(portLock(port))
 	}
 }
 
@@ -151,7 +155,11 @@ func (f *File) IsRemoved() bool {
 	return err == nil && !os.SameFile(opened, current)
 }
 
+// isHeld reports whether another process holds a lock.
 func (f *File) isHeld(offset int64) bool {
+	if _, isLocked := f.ownLocks.Load(offset); isLocked {
+		return false
+	}
 	_, isHeld := lockHolder(f.file, offset)
 	return isHeld
 }
@@ -167,10 +175,14 @@ func (f *File) lock(offset int64) error {
 
 // tryLock reports whether it has taken a lock. It does not wait for a holder.
 func (f *File) tryLock(offset int64) (bool, error) {
+	if _, isLocked := f.ownLocks.Load(offset); isLocked {
+		return true, nil
+	}
 	for {
 		err := lockByte(f.file, offset)
 		switch {
 		case err == nil:
+			f.ownLocks.Store(offset, true)
 			return true, nil
 		case !isConflict(err):
 			return false, &fs.PathError{Op: "lock", Path: f.file.Name(), Err: err}
@@ -179,4 +191,9 @@ func (f *File) tryLock(offset int64) (bool, error) {
 		}
 		// The holder has just ended or, on Windows, was only a call of lockHolder.
 	}
+}
+
+func (f *File) unlock(offset int64) {
+	unlockByte(f.file, offset)
+	f.ownLocks.Delete(offset)
 }

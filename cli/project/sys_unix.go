@@ -25,7 +25,7 @@ func isConflict(err error) bool {
 	return errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EACCES)
 }
 
-func unlock(f *os.File, offset int64) {
+func unlockByte(f *os.File, offset int64) {
 	_ = syscall.FcntlFlock(f.Fd(), syscall.F_SETLK, byteRange(syscall.F_UNLCK, offset)) // The exit also releases it.
 }
 

@@ -21,7 +21,7 @@ func isConflict(err error) bool {
 	return errors.Is(err, windows.ERROR_LOCK_VIOLATION) || errors.Is(err, windows.ERROR_IO_PENDING)
 }
 
-func unlock(f *os.File, offset int64) {
+func unlockByte(f *os.File, offset int64) {
 	position := &windows.Overlapped{Offset: uint32(offset)}
 	_ = windows.UnlockFileEx(windows.Handle(f.Fd()), 0, 1, 0, position) // The exit also releases it.
 }
@@ -31,7 +31,7 @@ func unlock(f *os.File, offset int64) {
 func lockHolder(f *os.File, offset int64) (pid int, isHeld bool) {
 	err := lockRange(f, offset, 0)
 	if err == nil {
-		unlock(f, offset)
+		unlockByte(f, offset)
 	}
 	return 0, isConflict(err)
 }
