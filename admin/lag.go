@@ -269,31 +269,36 @@ func (c *Cluster) fillLag(ctx context.Context, groups ...*GroupDetail) error {
 	readAt := time.Now()
 	for _, g := range groups {
 		g.readAt = readAt
-		hasDeniedTopics := g.removeDeniedTopics(details) || g.HasHiddenMembers()
-		isComplete := !hasDeniedTopics && !isOutage(g.describeErr)
-		for i := range g.Offsets {
-			o := &g.Offsets[i]
-			e := stats[o.Topic][o.Partition]
-			if e == nil { // The topic was deleted.
-				continue
-			}
-			if !g.setPartitionLag(o, e) {
-				isComplete = false
-				c.recordUnknownLag(g, o, e, details[o.Topic].Partitions[o.Partition])
-			}
-			if g.isBeyondLogEnd(o) {
-				o.Lag = -1 // The number of records that the group has yet to consume is unknown.
-				isComplete = false
-			}
-			if o.Lag >= 0 {
-				g.addLag(o)
-			}
-		}
-		if !c.addUncommitted(g, details, stats) || !isComplete {
-			g.Lag, g.IsLagUpperBound = -1, false
-		}
+		c.setLag(g, details, stats)
 	}
 	return ctx.Err()
+}
+
+// setLag sets the lag of each partition of g, and the total if all are known.
+func (c *Cluster) setLag(g *GroupDetail, details kadm.TopicDetails, stats statsByPartition) {
+	hasDeniedTopics := g.removeDeniedTopics(details) || g.HasHiddenMembers()
+	isComplete := !hasDeniedTopics && !isOutage(g.describeErr)
+	for i := range g.Offsets {
+		o := &g.Offsets[i]
+		e := stats[o.Topic][o.Partition]
+		if e == nil { // The topic was deleted.
+			continue
+		}
+		if !g.setPartitionLag(o, e) {
+			isComplete = false
+			c.recordUnknownLag(g, o, e, details[o.Topic].Partitions[o.Partition])
+		}
+		if g.isBeyondLogEnd(o) {
+			o.Lag = -1 // The number of records that the group has yet to consume is unknown.
+			isComplete = false
+		}
+		if o.Lag >= 0 {
+			g.addLag(o)
+		}
+	}
+	if !c.addUncommitted(g, details, stats) || !isComplete {
+		g.Lag, g.IsLagUpperBound = -1, false
+	}
 }
 
 func (v *GroupDetail) addLag(o *GroupOffset) {

@@ -228,7 +228,8 @@ func explainMissingBroker(props properties.Properties) string {
 	for _, name := range slices.Sorted(maps.Keys(props)) {
 		_, known := lookupProperty(name)
 		family, _, _ := strings.Cut(name, ".")
-		isHarmless := slices.Contains([]string{"ssl", "sasl", "https", "config"}, family) || strings.HasSuffix(name, ".ms")
+		isOfKnownFamily := slices.Contains([]string{"ssl", "sasl", "https", "config"}, family)
+		isHarmless := isOfKnownFamily || strings.HasSuffix(name, ".ms")
 		if !known && !isHarmless {
 			// The message omits the name, because in a file of another kind it may be a password.
 			return "it has unknown properties, and none is bootstrap.servers"

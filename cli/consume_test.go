@@ -180,9 +180,9 @@ func TestCommitOfConsumeIsNoReset(t *testing.T) {
 	s.prepare("topic create orders -p 2", "produce orders tea -p 0")
 	require.Equal(t, "tea\n", s.runLine("consume orders -g billing -o value"))
 	require.Empty(t, s.runLine("consume orders -g billing -o value"))
-	require.NotContains(t, s.runLine("group show billing"), "reset it")
+	require.NotContains(t, s.runLine("trace --events"), "reset billing")
 	require.NotContains(t, s.runLine("group reset billing --to earliest"), "status")
-	require.Contains(t, s.runLine("group show billing"), "reset it")
+	require.Contains(t, s.runLine("trace --events"), "reset billing to 0")
 }
 
 func TestConsumeWaitsForGroupCoordinator(t *testing.T) {

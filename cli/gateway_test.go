@@ -63,19 +63,19 @@ func readSizedFrame(from io.Reader) ([]byte, error) {
 	if _, err := io.ReadFull(from, size); err != nil {
 		return nil, err
 	}
-	frame := append(size, make([]byte, binary.BigEndian.Uint32(size))...)
+	frame := slices.Concat(size, make([]byte, binary.BigEndian.Uint32(size)))
 	_, err := io.ReadFull(from, frame[len(size):])
 	return frame, err
 }
 
 // serve forwards one request at a time, so it does not support acks=0.
 func (g *gateway) serve(client net.Conn) {
-	defer client.Close()
+	defer func() { _ = client.Close() }()
 	server, err := net.Dial("tcp", g.backend)
 	if err != nil {
 		return
 	}
-	defer server.Close()
+	defer func() { _ = server.Close() }()
 	count := sync.OnceFunc(func() { g.connections.Add(1) })
 	for {
 		request, err := readSizedFrame(client)

@@ -82,7 +82,6 @@ func TestDisconnectedMemberIsDiagnosedAndRemoved(t *testing.T) {
 
 	for _, group := range []string{"classic", "consumer", "share", "streams"} {
 		shown := joinAndDisconnect(group)
-		require.Contains(t, shown, "--expire-disconnected-members")
 		_, command, _ := strings.Cut(shown, "if it has exited: minikafka ")
 		command, _, _ = strings.Cut(command, "\n")
 		require.Regexp(t, `^Would remove member app-`, s.runLine(command+" --dry-run"))

@@ -42,7 +42,7 @@ func (s *session) deleteMatching(deleter admin.PatternDeleter, texts []string, i
 	switch {
 	case len(plan.Names) == 0 && !ifExists && !s.Gaps().OmitEntries(): // Otherwise, the outage is the error.
 		return exitErrorf(exitNotFound, "no %s that can be deleted matches %s; a pattern must match a whole name, "+
-			"as test-.* does", deleter.Kind, humanize.Names(texts, " or "))
+			"so end a prefix with .*", deleter.Kind, humanize.Names(texts, " or "))
 	case s.DryRun:
 		var denials []error
 		err := deleter.Delete(s.ctx, s.WithDryRun(), plan.Names, func(_ string, err error) {

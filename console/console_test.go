@@ -260,13 +260,15 @@ func TestReadEndpointsEnforceACLs(t *testing.T) {
 
 	s = startConsole(t, "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer")
 	for _, path := range []string{
-		"/api/v1/topics/t", "/api/v1/topics/t/messages", "/api/v1/topics/t/export", "/api/v1/brokers/1",
+		"/api/v1/topics/t", "/api/v1/topics/t/messages", "/api/v1/topics/t/export",
 		"/api/v1/connections", "/api/v1/users", "/api/v1/acls", "/api/v1/quotas",
 	} {
 		status, body := s.get(path)
 		require.Equal(t, http.StatusForbidden, status, "%s: %s", path, body)
 		require.Contains(t, body, "not authorized by any ACL")
 	}
+	_, broker := s.get("/api/v1/brokers/1") // Any client may know its address.
+	require.Contains(t, broker, `"logDirs":[],"configs":[],"leftOut":["left out the configs, the log directories: not`)
 	var topics struct{ Total int }
 	s.getJSON("/api/v1/topics?internal=true", &topics)
 	require.Zero(t, topics.Total)
@@ -318,7 +320,7 @@ func TestInvalidRequestsReturnDescriptiveErrors(t *testing.T) {
 		"/api/v1/topics/t/messages?limit=200&bytes=90000": `400 {"error":"invalid bytes=90000: must be an integer from 0 to 5242"}`,
 		"/api/v1/topics/t/messages?cursor=older-9:1":      `400 {"error":"invalid cursor=older-9:1: must be the next field of a previous response"}`,
 		"/api/v1/topics/t/messages?from=noon":             `400 {"error":"invalid position \"noon\": must be newest, oldest, an offset, -N for the last N offsets, or a timestamp such as 2026-01-31T12:00:00Z"}`,
-		"/api/v1/topics?sort=colour":                      `400 {"error":"invalid sort=colour: must be one of name, partitions, replicationFactor, records, bytes, problems"}`,
+		"/api/v1/topics?sort=colour":                      `400 {"error":"invalid sort=colour: must be one of name, partitions, replicationFactor, records, bytes, lastWrite, problems"}`,
 		"/api/v1/topics?order=up":                         `400 {"error":"invalid order=up: must be asc or desc"}`,
 		"/api/v1/brokers/77":                              `404 {"error":"broker 77 does not exist or is offline"}`,
 		"/api/v1/nothing":                                 `404 {"error":"unknown API endpoint GET /api/v1/nothing; see docs/reference/console.md"}`,

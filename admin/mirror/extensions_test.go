@@ -24,20 +24,16 @@ func TestStatusOfBrokerWithoutExtensionIsAnError(t *testing.T) {
 	require.ErrorIs(t, err, errUnsupported)
 }
 
-// brokerFailingDescribeCluster fails every request but ApiVersions, as a client does for a broker that is too old.
-type brokerFailingDescribeCluster struct{ advertised kmsg.Key }
+type failingBroker struct{ err error }
 
-func (b brokerFailingDescribeCluster) Request(_ context.Context, req kmsg.Request) (kmsg.Response, error) {
-	if req.Key() != kmsg.ApiVersions.Int16() {
-		return nil, errors.New("request failed")
-	}
-	return &kmsg.ApiVersionsResponse{ApiKeys: []kmsg.ApiVersionsResponseApiKey{{ApiKey: b.advertised.Int16()}}}, nil
+func (b failingBroker) Request(context.Context, kmsg.Request) (kmsg.Response, error) {
+	return nil, b.err
 }
 
 func TestBrokerWithoutDescribeClusterIsUnsupported(t *testing.T) {
-	_, err := readBrokerStatus(t.Context(), brokerFailingDescribeCluster{advertised: kmsg.Metadata})
+	_, err := readBrokerStatus(t.Context(), failingBroker{errors.New("broker is too old")})
 	require.ErrorIs(t, err, errUnsupported)
-	_, err = readBrokerStatus(t.Context(), brokerFailingDescribeCluster{advertised: kmsg.DescribeCluster})
+	_, err = readBrokerStatus(t.Context(), failingBroker{errors.New("request failed")})
 	require.ErrorContains(t, err, "request failed")
 }
 

@@ -25,7 +25,7 @@ func isApicurioHeader(name []byte) bool {
 // checkOtherFraming returns an error that names the format of a value without Confluent's framing, or nil. Its text
 // does not depend on the value, so that a command warns once.
 func checkOtherFraming(value []byte, hasApicurioHeader bool) error {
-	format := ""
+	var format string
 	switch {
 	case hasGlueFraming(value):
 		format = "AWS Glue Schema Registry"

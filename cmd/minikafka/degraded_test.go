@@ -245,7 +245,7 @@ const nonReadCommands = `^(acl (allow|delete|deny)|apply|backup (adopt|create|de
 	`group (delete|delete-offsets|remove-member|reset|wait)|` +
 	`health|lock (break|run)|log-level (set|unset)|migrate .*|perf .*|produce|profile create|quota (set|unset)|` +
 	`mirror (alter|create|delete|failback|failover|pause|promote|resume|resync|unfreeze|verify)|` +
-	`schema (check|delete|import|register)|` +
+	`redrive|schema (check|delete|import|register)|` +
 	`topic (alter|create|delete|purge|trim)|transaction abort(-hanging)?|user (create|delete))$`
 
 func TestEveryReadCommandAndRouteHasProbe(t *testing.T) {

@@ -47,6 +47,8 @@ type exampleContext struct {
 	prepare func(t *testing.T, addr string)
 	// until is output after which the example is interrupted, because it does not exit by itself.
 	until string
+	// asks is set if the example asks for confirmation on a terminal.
+	asks bool
 }
 
 //nolint:lll // multi-line string literal
@@ -120,6 +122,18 @@ minikafka produce orders '{"customer":{"name":"Ada"},"product":{"name":"tea"}}'`
 	{pattern: `^minikafka group remove-member billing worker-1`, prepare: joinAsStaticMember},
 	// The steps take half a minute, and the suite events runs them.
 	{pattern: `^minikafka group test`, script: startDev(1) + consumeAsBilling, until: "FAILURE"},
+	{
+		pattern: `^minikafka group delete --regex`,
+		script:  "minikafka consume orders --group console-consumer-1 -n 1",
+		asks:    true,
+	},
+	{pattern: `^minikafka topic delete --regex`, script: "minikafka topic create test-1", asks: true},
+	{
+		pattern: `^minikafka redrive`,
+		script: `minikafka produce orders-dlt '{"currency":"","error":"timeout"}' -H kafka_dlt-original-topic=orders
+minikafka produce failed-orders tea`,
+		asks: true,
+	},
 	{pattern: `^minikafka group`, script: "minikafka consume orders --group billing -n 1"},
 	{pattern: `^minikafka inject (evict|fail-commit|rebalance|replay)`, script: startDev(1) + consumeAsBilling},
 	{pattern: `^minikafka inject move-leader`, script: startDev(2)},
@@ -339,6 +353,9 @@ func runExample(t *testing.T, binary, example string, c exampleContext) {
 	}
 	if strings.HasPrefix(command, "minikafka inject ") || strings.HasPrefix(command, "minikafka group test ") {
 		command += " --control-url http://$EAST"
+	}
+	if c.asks {
+		command += " --yes"
 	}
 	if c.until != "" {
 		command = "exec " + command

@@ -141,19 +141,19 @@ func (q *query) describeTopic(t *Topic, events []*activity.Event) {
 		noun := "record"
 		if stored.n > written && hasOlderRecords(topic, events) {
 			noun = "recent record"
-			if hasAllLogs && !stored.isBound {
-				addFact("%s", stored)
-			}
+		}
+		if noun != "record" && hasAllLogs && !stored.isBound {
+			addFact("%s", stored)
 		}
 		addFact("%s%s from %s, the last %s", q.qualifyWrites(events[0]), humanize.Count(written, noun),
 			seriesOf(slices.Sorted(maps.Keys(writers)), "and", 3), q.ago(last))
-		if hasAllLogs && len(used) == 0 && slices.ContainsFunc(events, isDeleted) {
-			addFact("all have been deleted")
-		}
 	case hasAllLogs && stored.n == 0:
 		addFact("empty")
 	case hasAllLogs:
 		addFact("%s", stored)
+	}
+	if written > 0 && hasAllLogs && len(used) == 0 && slices.ContainsFunc(events, isDeleted) {
+		addFact("all have been deleted")
 	}
 	const minConnections = 10
 	if len(closed) >= minConnections {

@@ -19,7 +19,7 @@ import (
 //
 // Invariant: the command comes from a profile or from the command line. Read rejects it in any other file, because
 // such files are shared, and ResolveReferences leaves it unchanged.
-const TokenCommandProperty = "minikafka.token.command" //nolint:gosec // This is the name of a property.
+const TokenCommandProperty = "minikafka.token.command"
 
 const commandTimeout = time.Minute
 

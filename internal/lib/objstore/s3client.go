@@ -214,7 +214,7 @@ func (s *s3) Do(req *http.Request) (*http.Response, error) {
 		Transport:     s.transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
-	resp, err := client.Do(req)
+	resp, err := client.Do(req) //nolint:gosec // The user has chosen the endpoint.
 	if err != nil {
 		return nil, err
 	}
