@@ -187,7 +187,8 @@ func TestTableHasEveryCommand(t *testing.T) {
 		if _, ok := notApplicable[strings.TrimSpace(path)]; ok {
 			return
 		}
-		help, err := exec.CommandContext(t.Context(), binary, strings.Fields(path+"--help")...).Output()
+		args := strings.Fields("help --all " + path) // The root's --help lists only the everyday commands.
+		help, err := exec.CommandContext(t.Context(), binary, args...).Output()
 		require.NoError(t, err, path)
 		_, rest, _ := strings.Cut(string(help), "\nUsage:")
 		children := subcommand.FindAllStringSubmatch(sections.ReplaceAllString("Usage:"+rest, ""), -1)
