@@ -736,7 +736,6 @@ func TestReaderIsProblemOnlyIfRecordsAreAtRisk(t *testing.T) {
 	}
 }
 
-// The broker volunteers a stop only once it is unusual for the kind of client.
 // A console consumer, or a reader of a table, usually has a new group at each start.
 func TestClosedGroupThatNeedsNoCommitsIsNoProblem(t *testing.T) {
 	const closes = "59 c left; 59 c closes; 2000 p produced t-0 7..8;"
@@ -755,6 +754,7 @@ func TestClosedGroupThatNeedsNoCommitsIsNoProblem(t *testing.T) {
 	}
 }
 
+// The broker volunteers a stop only once it is unusual for the kind of client.
 func TestReaderIsStoppedOnlyAfterUsualWait(t *testing.T) {
 	const rare = received + "3 c committed t-0 2;"
 	sink := strings.ReplaceAll(rare, " c ", " connector-consumer-files-0 ")
