@@ -225,18 +225,32 @@ func TestRedriveOmitsLettersCommittedAfterPreview(t *testing.T) {
 	s.prepare("topic create orders dlt")
 	open := beginTransaction(s, "open", "dlt")
 	s.prepare("topic alter dlt -p 2", "produce dlt shown -p 1")
-	// The preview is printed between the two passes.
-	stderr := &firstLetterWriter{onPreview: func() {
+	s.redriveAfter("redrive dlt --topic orders --yes", func() {
 		require.NoError(t, open.EndTransaction(t.Context(), kgo.TryCommit))
 		s.awaitOutput("consume dlt --committed -p 0 -o value", "open")
-	}}
-	root := s.newRootCommand()
+	})
+	require.Equal(t, "shown\n", s.runLine("consume orders -o value"))
+}
+
+func TestRedriveCountSendsOnlyPreviewedLetters(t *testing.T) {
+	t.Parallel()
+	s := startBrokerAndCLI(t)
+	s.prepare("topic create orders", "topic create dlt -p 3",
+		"produce dlt a -p 0", "produce dlt b c -p 1", "produce dlt d -p 2")
+	const line = "redrive dlt --topic orders --yes -n 2"
+	s.redriveAfter(line, func() { require.Contains(t, s.runLine(line), "Sent 2 letters") })
+	require.Equal(t, "a\nb\n", s.runLine("consume orders -o value"))
+}
+
+// redriveAfter runs a redrive, and calls onPreview between its two passes, where the preview is printed.
+func (t testCLI) redriveAfter(line string, onPreview func()) {
+	stderr := &firstLetterWriter{onPreview: onPreview}
+	root := t.newRootCommand()
 	root.SetOut(new(bytes.Buffer))
 	root.SetErr(stderr)
 	root.SetContext(t.Context())
-	require.NoError(t, Execute(root, splitWords("redrive dlt --topic orders --yes")))
+	require.NoError(t, Execute(root, splitWords(line)))
 	require.True(t, stderr.hasSeenPreview)
-	require.Equal(t, "shown\n", s.runLine("consume orders -o value"))
 }
 
 // firstLetterWriter calls onPreview when redrive prints its first letter.

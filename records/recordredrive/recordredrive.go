@@ -41,7 +41,7 @@ type Redriver struct {
 	Client *kgo.Client        // The producer copies its options, and adds ClientOpts.
 	Source *recordscan.Source // It has only the dead-letter topic, and reads committed records.
 	// Ranges has the selected offsets, and is not empty. Their ends are fixed, so a run never meets a letter that it
-	// has sent and that has failed again. Plan lowers the end of a range that an open transaction blocks.
+	// has sent and that has failed again. Plan leaves out what follows an open transaction, or the last of MaxLetters.
 	Ranges     []recordreader.Range
 	Topic      string // The destination of the letters whose headers name none. It may be empty.
 	Repairs    []Repair
@@ -62,7 +62,7 @@ type Redriver struct {
 func (r *Redriver) Plan(ctx context.Context) (effects admin.Effects, err error) {
 	r.destinations, r.Destinations, r.Warnings = map[string]*Destination{}, []*Destination{}, []string{}
 	r.Source.OnBlocked = func(withheld recordreader.Range, _ int64) {
-		i := slices.IndexFunc(r.Ranges, func(s recordreader.Range) bool { return s.Partition == withheld.Partition })
+		i := r.findRange(withheld.Partition)
 		r.Ranges[i].End = withheld.Start // If the transaction commits now, Run must not send what Plan has not seen.
 		r.warn("an open transaction withholds the letters that follow it; a later run can send them")
 	}
@@ -70,7 +70,11 @@ func (r *Redriver) Plan(ctx context.Context) (effects admin.Effects, err error) 
 	if err := r.loadMemory(ctx); err != nil && !admin.IsNotFound(err) && !errors.Is(err, errMemoryBlocked) {
 		return nil, err
 	}
+	var last position
 	if err := r.scan(ctx, func(l *letter) error {
+		if l.Partition != last.partition || l.Offset > last.offset { // Pointers arrive out of order.
+			last = l.position()
+		}
 		if r.Letters++; r.Letters == 1 {
 			r.Example = r.describe(ctx, l)
 		}
@@ -82,6 +86,11 @@ func (r *Redriver) Plan(ctx context.Context) (effects admin.Effects, err error) 
 		return nil
 	}); err != nil || r.Letters == 0 {
 		return nil, err
+	}
+	if r.Letters == r.MaxLetters { // If another run sends these letters first, Run must not take the next ones.
+		i := r.findRange(last.partition)
+		r.Ranges[i].End = last.offset + 1
+		r.Ranges = r.Ranges[:i+1]
 	}
 	if err := r.checkMemoryAccess(ctx, r.checkMemoryCreation); err != nil {
 		return nil, err
@@ -95,6 +104,11 @@ func (r *Redriver) Plan(ctx context.Context) (effects admin.Effects, err error) 
 		r.warn("letters whose headers name a topic go to that topic, and not to " + humanize.Name(r.Topic))
 	}
 	return effects, r.probeTransactions(ctx)
+}
+
+// findRange returns the index of a partition in r.Ranges.
+func (r *Redriver) findRange(partition int32) int {
+	return slices.IndexFunc(r.Ranges, func(s recordreader.Range) bool { return s.Partition == partition })
 }
 
 // Run sends at most the letters that Plan has counted. The caller must have accepted its effects. The end of ctx
