@@ -61,6 +61,13 @@ var privateFiles = []privateFile{
 		"", "", "Never", "Ignores it",
 	},
 	{
+		"", "dev-project",
+		"The path of the directory that a " +
+			"[development broker](../reference/development.md#the-broker-of-a-directory) " +
+			"belongs to, if the log directory is outside it",
+		"", "", "A development broker whose directory contains it", "Ignores it",
+	},
+	{
 		"runningMarkerFile", ".running",
 		"Boot and mount identity and broker epoch, for [fast recovery](#fast-recovery)",
 		"", "", "Startup if it is stale; any failure", "Ignores it",
