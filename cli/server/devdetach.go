@@ -98,7 +98,7 @@ func noteOuterBroker(cmd *cobra.Command, dir string) {
 	}
 	if outer, err := project.Find(filepath.Dir(dir)); err == nil && outer != nil && outer.State == project.Ready {
 		cmd.PrintErrf("note: this is a second broker, and commands here no longer use that of %s. "+
-			"To undo that, run minikafka stop, and delete %s.\n",
+			"To use that one again, run minikafka stop, and delete %s with its records.\n",
 			humanize.Line(outer.Dir), humanize.Line(filepath.Join(dir, project.DataDir)))
 	}
 }
