@@ -143,7 +143,7 @@ func declarations() map[string]declaration {
 		"quota list":      reads(),
 		"quota set":       writes(reversible),
 		"quota unset":     writes(reversible),
-		"redrive":         writes("records that every group receives again; newer values of keys", disruption, dataLoss),
+		"redrive":         writes("records that each group gets again; newer values of keys", disruption, dataLoss),
 		"schema check":    reads(),
 		"schema config":   writes(reversible),
 		"schema delete": writes(
