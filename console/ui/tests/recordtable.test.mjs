@@ -116,7 +116,8 @@ const cases = {
     const subject = 'shipments-value'
     await t.register(
       subject,
-      'message Address { string city = 1; } message Shipment { int32 total = 1; }',
+      'message Header { bool urgent = 1; } message Address { string city = 1; } ' +
+        'message Shipment { int32 total = 1; }',
     )
     const record = (message, value) => ({ value, valueSchema: { subject, message } })
     const expectFields = want =>
@@ -142,7 +143,7 @@ const cases = {
     await t.fill(dialog, { Value: '{"total":2}' })
     assert.equal(await t.submit(page), '')
 
-    // With both messages in the topic, only the user knows.
+    // With two messages in the topic, of which neither is the schema's first, only the user knows.
     await t.produce('shipments', [record('Address', { city: 'Oslo' })])
     await t.openDialog(page, 'Generate', { Records: '1' })
     assert.match(await t.submit(page), /select one of Address, Shipment/)
