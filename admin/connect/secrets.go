@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/url"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -216,10 +217,8 @@ func (r *redactor) redactWord(word string) string {
 	if r.isStrict && !r.public[bare] && !p.proseWord.MatchString(word) {
 		return hidden
 	}
-	for _, run := range runsOf(strings.ReplaceAll(word, hidden, " ")) {
-		if r.isSecret(run) {
-			return hidden
-		}
+	if slices.ContainsFunc(runsOf(strings.ReplaceAll(word, hidden, " ")), r.isSecret) {
+		return hidden
 	}
 	return word
 }

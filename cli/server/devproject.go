@@ -110,8 +110,10 @@ func (s *devFlags) publish(c *devCluster, control string, ports *portReservation
 	if s.claim == nil {
 		return nil
 	}
-	info := project.Info{ChosenPorts: s.claim.previous.ChosenPorts, Flags: digestFlags(s.givenFlags()), Notes: s.notes}
-	info.Addresses = s.describeCluster(c, control)
+	info := project.Info{
+		Addresses: s.describeCluster(c, control), ChosenPorts: s.claim.previous.ChosenPorts,
+		Flags: digestFlags(s.givenFlags()), Notes: s.notes,
+	}
 	for _, n := range c.nodes {
 		info.KafkaPorts = append(info.KafkaPorts, n.kafkaPorts()...)
 		for _, dir := range config.Get(n.options.Config, config.LogDirs) {

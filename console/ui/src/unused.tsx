@@ -25,12 +25,18 @@ export function GroupsOfTopic({ topic, of }: { topic: string; of?: TopicGroups }
   if (!groups) return '–'
   const items = groups.slice(0, maxShownGroups).map(g => (
     <>
-      <a href={link('groups', g.name)}>{g.name}</a>
+      <a class="underlined" href={link('groups', g.name)}>
+        {g.name}
+      </a>
       {g.memberCount === 0 && <span class="muted"> (no members)</span>}
     </>
   ))
   if (groups.length > maxShownGroups)
-    items.push(<a href={link('topics', topic, 'consumers')}>more</a>)
+    items.push(
+      <a class="underlined" href={link('topics', topic, 'consumers')}>
+        more
+      </a>,
+    )
   else if (!of.isComplete) items.push(<span>{items.length ? 'perhaps more' : 'unknown'}</span>)
   return items.length ? <Joined of={items} /> : 'none'
 }
