@@ -50,7 +50,6 @@ func (n *node) fill(httpAddr string) {
 	n.http(http.MethodPost, httpAddr+"/clock", map[string]int64{"advanceMs": time.Until(recordingTime).Milliseconds()})
 	n.cli("apply", "-f", "testdata/state/state.yaml")
 	n.cli("cluster", "balance", "pause")
-	n.cli("topic", "create", "shop.validated", "-c", "confluent.value.schema.validation=true")
 	n.cli("topic", "create", "shop.deleted")
 	n.cli("topic", "delete", "shop.deleted")
 	n.registry(http.MethodPost, "/subjects/shop.deleted/versions", map[string]string{"schema": `"int"`})

@@ -6,6 +6,7 @@ topics:
   shop.events: {partitions: 1, config: {message.timestamp.type: LogAppendTime, compression.type: zstd}}
   shop.jobs: {partitions: 1}
   shop.empty: {partitions: 1}
+  shop.validated: {partitions: 1, config: {confluent.value.schema.validation: true}}
 acls:
   - {principal: "User:alice", allow: [read], topic: shop., group: shop., patternType: prefixed}
   - {principal: "User:alice", deny: [all], topic: shop.payments}
