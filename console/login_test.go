@@ -47,7 +47,9 @@ func startSecuredConsole(t *testing.T, adjust ...func(*console.Options)) (_ *tes
 				nc, err := new(net.Dialer).DialContext(ctx, network, address)
 				mu.Lock()
 				defer mu.Unlock()
-				connected = append(connected, nc)
+				if nc != nil { // A dial fails if its client is closed meanwhile.
+					connected = append(connected, nc)
+				}
 				return nc, err
 			},
 			CheckTransport: func(r *http.Request) error {
